@@ -74,7 +74,7 @@ final class Address {
         try {
             return ip.isLoopbackAddress() || NetworkInterface.getByInetAddress(ip) != null;
         } catch (SocketException e) {
-            // The address still works. It is just not preferred as a sidecar would be.
+            // The local interfaces could not be checked. Counting the address as remote only lowers its priority.
             return false;
         }
     }
@@ -94,8 +94,9 @@ final class Address {
     }
 
     /**
-     * Returns this node's weight for a key. All servers prefer the node with the highest weight, and so use the node
-     * that has the session cached (rendezvous hashing).
+     * Returns this node's weight for a call's {@linkplain Call#affinity key}. Every application server computes the
+     * same weights and prefers the highest (rendezvous hashing). So a session's calls go to the node that has it
+     * cached.
      */
     private byte[] weight(String key) {
         try {
@@ -138,8 +139,9 @@ final class Address {
     }
 
     /**
-     * Reports whether a response means that the call should try another address. A learned address that refuses the
-     * token may belong to another service by now, so that counts too.
+     * Reports whether a response means that the call should try another address. That is so if the node is faulty. It
+     * is also so if a learned address refuses the token or the host, because another service may have taken over that
+     * address.
      */
     boolean isBlamedBy(Reply reply) {
         return reply.blamesNode() || (reply.isDenied() && endpoint.isLearned());

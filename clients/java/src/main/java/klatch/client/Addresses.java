@@ -8,7 +8,8 @@ import java.util.List;
 import java.util.Map;
 
 /**
- * The current endpoints, and one {@link Address} for each IP address and port that they resolve to. It is thread-safe.
+ * The addresses that the client knows. It holds each configured URL and each discovered member as an {@link Endpoint},
+ * and has one {@link Address} for each IP address and port that they resolve to. It is thread-safe.
  */
 final class Addresses {
     private final Background background;

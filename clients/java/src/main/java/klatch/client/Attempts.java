@@ -71,8 +71,8 @@ final class Attempts {
     }
 
     /**
-     * Tries one other node after the error "store-partial". The first node may be the only one that cannot reach the
-     * store's server that the call needs.
+     * Tries one other node after the error "store-partial", which means that the first node cannot reach one of the
+     * database's servers. Another node may still reach that server.
      */
     private Reply tryAnotherNode(Address first, Reply refusal) {
         List<Address> others = client.addresses.usable();
@@ -149,10 +149,12 @@ final class Attempts {
         if (reply != null && reply.status() != 423) {
             return reply;
         }
-        // Time is left only if the lane was full, or if the node is shutting down and has ended the wait early.
+        // The lock is still held. Normally the node has used up the whole wait, and this does not sleep. But if too
+        // many calls were waiting, or the node is shutting down, back off before the next attempt.
         sleep(start + wait - System.nanoTime());
         lockWaitLeft = start + wait - System.nanoTime();
-        // Return the node's own 423, because it says whether a page may be served without its save.
+        // If no second request was sent, return the 423 of the first. If the call gives up now, that reply's "outcome"
+        // tells the caller whether the page may be served although its save has failed.
         return reply == null ? locked : reply;
     }
 

@@ -77,8 +77,8 @@ public final class Call {
     }
 
     /**
-     * Sets the key from which the preferred node is derived. Calls with the same key go to the same node from all
-     * servers, and so find their record in its cache. The default key is the session's secret.
+     * Sets the key that selects the call's preferred node. All application servers prefer the same node for a key, so
+     * that node is likely to have the record cached. The default key is the session's secret.
      */
     public Call affinity(String key) {
         affinity = key;
@@ -103,8 +103,8 @@ public final class Call {
     }
 
     /**
-     * Marks a POST that often writes nothing, such as a poll. Its success must not make {@link Outage} conclude that
-     * writes work again.
+     * Marks a POST that often writes nothing, such as a poll, so that it does not count as a write. It can succeed
+     * while real writes fail, and {@link Outage} would take that success as a sign that writes work again.
      */
     public Call readOnly() {
         write = false;
@@ -136,12 +136,18 @@ public final class Call {
         return header("Content-Type", "application/json");
     }
 
-    /** Sets the body of a create, save or rotate. The values are encoded, or {@link #REMOVED}. */
+    /**
+     * Sets the body of a call that creates, saves or rotates a session. "values" has the attributes to write, each as a
+     * JSON value, a ByteBuffer or {@link #REMOVED}. "fields" has the body's other JSON fields, such as "user".
+     */
     public Call change(Map<String, Object> fields, Map<String, Object> values) {
         return change(fields, values, null);
     }
 
-    /** Sets the body of a save or rotate that the node validates against a snapshot, unless that is null. */
+    /**
+     * Sets the body like {@link #change(Map, Map)}, and adds the snapshot against which the node validates the change.
+     * The snapshot may be null.
+     */
     public Call change(Map<String, Object> fields, Map<String, Object> values, Snapshot snapshot) {
         var trailer = new ByteArrayOutputStream();
         Map<String, Object> all = withValues(fields, values, trailer);
@@ -163,8 +169,9 @@ public final class Call {
     }
 
     /**
-     * Returns the fields, together with the attributes in the API's form. JSON values go into "attributes". Binary
-     * values are appended to the trailer, which follows the JSON in the body, and "binary" has their positions.
+     * Returns a copy of the JSON fields, with the attributes ("values") added in the API's form. JSON values go into
+     * the field "attributes". Binary values are appended to the trailer, which is the part of the body after the JSON.
+     * The field "binary" has the offset and length of each.
      */
     private static Map<String, Object> withValues(
             Map<String, Object> fields, Map<String, Object> values, ByteArrayOutputStream trailer) {
@@ -226,7 +233,8 @@ public final class Call {
         int copied = 0;
         for (int i = 0; i < text.length(); i++) {
             if (Character.isSurrogate(text.charAt(i))) {
-                // Escape surrogates, which Gson does not. UTF-8 cannot encode an unpaired one, so it would become "?".
+                // Gson does not escape surrogates. Without an escape, the UTF-8 encoder would turn an unpaired one into
+                // "?".
                 line.append(text, copied, i).append("\\u").append(Integer.toHexString(text.charAt(i)));
                 copied = i + 1;
             }

@@ -15,7 +15,10 @@ public class Client implements ClientHealth, AutoCloseable {
         void write(Level level, String message, Throwable cause);
     }
 
-    /** For how long after the error "store-partial" {@link #canStore} checks new session IDs. */
+    /**
+     * The error "store-partial" means that one of the database's servers is down. For this long afterwards,
+     * {@link #canStore} checks whether a new session would land on that server.
+     */
     private static final long PARTIAL_NANOS = TimeUnit.MINUTES.toNanos(1);
 
     final Background background = new Background();
@@ -92,8 +95,9 @@ public class Client implements ClientHealth, AutoCloseable {
     }
 
     /**
-     * Reports whether a new session with this secret could be stored. While one server of a Couchbase store is down,
-     * the caller can thus draw an ID that belongs to another server. It makes a call only during such an outage.
+     * Reports whether a new session with this secret could be stored. Couchbase spreads sessions over its servers, and
+     * the secret decides which server gets a session. If that server is down, this returns false, and the caller can
+     * generate another secret. It asks a node only after a recent "store-partial" error, and otherwise returns true.
      */
     public boolean canStore(String secret) {
         if (System.nanoTime() - partialUntil >= 0) {
@@ -102,7 +106,8 @@ public class Client implements ClientHealth, AutoCloseable {
         try {
             return !send(new Call("GET /v1/session?passive", secret)).isPartialOutage();
         } catch (KlatchException e) {
-            // The whole cluster is unavailable, so another ID would not help. The save will report the outage.
+            // No node is available, so the caller would gain nothing by trying another secret. Accept this one, and
+            // stop checking. Saving the new session will report the outage.
             partialUntil = System.nanoTime();
             return true;
         }

@@ -23,8 +23,8 @@ final class ClientLog {
     private final List<Endpoint> configured;
     private final Map<Endpoint, String> lookupFailures = new HashMap<>();
     /**
-     * Whether each node was ready at its last probe. A learned node is known here by its member ID: after a failure, it
-     * leaves the list of members, and may return at another address. A configured node is known by its address.
+     * Whether each node was ready at its last probe. The key of a configured node is its address. The key of a learned
+     * node is its member ID, because such a node may come back at another address after a failure.
      */
     private final Map<Object, Boolean> wasReady = new LinkedHashMap<>(16, 0.75f, true);
 

@@ -33,7 +33,7 @@ final class Connection {
 
     /** The name of the node that last responded, or null if that is unknown. */
     String node;
-    /** The System.nanoTime() from which the connection has been idle for too long. */
+    /** The System.nanoTime() at which the connection expires if it stays idle. */
     long expiry;
 
     /** Connects, and completes the TLS handshake. */

@@ -29,8 +29,8 @@ final class ConnectionPool {
     /** For how long a slow dial still counts against {@link #MAX_DIALS}, so that the node gets fewer handshakes. */
     private static final long PAUSE_NANOS = TimeUnit.SECONDS.toNanos(10);
     /**
-     * With fewer ordinary attempts in flight than this, the client needs more connections in any case, so earlier slow
-     * dials do not delay a new one.
+     * Recent slow dials hold back new dials only while at least this many ordinary attempts are in flight. So even a
+     * slow node gets a few connections.
      */
     private static final int MIN_IN_FLIGHT = 4;
 
@@ -77,8 +77,9 @@ final class ConnectionPool {
 
     private final Set<Connection> dials = new HashSet<>();
     /**
-     * The last dial that got the long timeout. Only one at a time gets it, which lets a slow node finish a handshake.
-     * The other dial gets the short one, so that two stuck dials do not block the pool for long.
+     * The last dial that got the long timeout, {@link Timing#longDial}, which gives a slow node time to finish a
+     * handshake. While this dial runs, a second one gets the short timeout, {@link Timing#attempt}. Otherwise two stuck
+     * dials would block all new ones for the whole long timeout.
      */
     private Connection longDial;
 
@@ -86,8 +87,8 @@ final class ConnectionPool {
     /** For each recent slow dial, the System.nanoTime() until which it still counts against {@link #MAX_DIALS}. */
     private final List<Long> pauses = new ArrayList<>();
     /**
-     * The connections that ordinary attempts are using. A failed attempt closes its connection without releasing it, so
-     * {@link #mayDial} removes the closed ones.
+     * The connections that ordinary attempts are using. {@link #release} removes a connection after a successful
+     * attempt. A failed attempt only closes its connection, and {@link #mayDial} removes it later.
      */
     private final Set<Connection> inFlight = new HashSet<>();
 
@@ -272,7 +273,10 @@ final class ConnectionPool {
         }
     }
 
-    /** Closes the idle connections now, and the others when their attempts end. The address is no longer in use. */
+    /**
+     * Winds down the pool once the client has dropped its address. Idle connections are closed now, and the others when
+     * their attempts end.
+     */
     synchronized void retire() {
         retired = true;
         closeIdle();

@@ -51,7 +51,7 @@ final class Endpoint {
         memberId = null;
     }
 
-    /** Parses a member that the given endpoint has listed. It throws a RuntimeException if that is malformed. */
+    /** Parses an entry of the member list that "source" has sent. A malformed entry throws a RuntimeException. */
     Endpoint(Map<String, Object> member, Endpoint source) {
         text = (String) member.get("address");
         tls = source.tls;
@@ -83,8 +83,8 @@ final class Endpoint {
     }
 
     /**
-     * Ignores which node has listed a member. Otherwise the client would close its connections to all members whenever
-     * it asks another node for the list.
+     * Ignores the fields that depend on which node has listed a member, such as the Host header. Otherwise, in another
+     * node's list, the same members could look like new ones, and the client would close its connections to them.
      */
     @Override
     public boolean equals(Object other) {

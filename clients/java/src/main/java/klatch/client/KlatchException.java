@@ -1,8 +1,9 @@
 package klatch.client;
 
 /**
- * A session could not be loaded, saved or ended. The request fails even if the application catches this, unless it
- * comes from {@code UserSessions}.
+ * A session could not be loaded, saved or ended. If that is the web request's own session, the request fails even if
+ * the application catches the exception. The methods of {@code UserSessions} throw it too, and there the application
+ * can catch it and go on.
  */
 public final class KlatchException extends RuntimeException {
     private static final long serialVersionUID = 1;
@@ -17,8 +18,8 @@ public final class KlatchException extends RuntimeException {
     }
 
     /**
-     * Returns an exception for an outage or a conflict. The client logs those itself, without an entry for each
-     * request, so the code that catches the exception need not.
+     * Returns an exception that is marked as already logged, so that the code that catches it does not log it again. It
+     * is for outages and conflicts, which the client logs itself, at a limited rate.
      */
     static KlatchException logged(int status, String message) {
         var e = new KlatchException(status, message, null);

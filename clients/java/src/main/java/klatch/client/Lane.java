@@ -44,9 +44,9 @@ final class Lane {
     }
 
     /**
-     * Waits for a connection, and sends the request. Each of the two steps may take stepNanos, but neither goes past
-     * the deadline. With one limit for both, a request that had waited long for its connection would time out at once,
-     * which closes that connection.
+     * Waits for a connection, and then sends the request and reads the response. Each of the two steps may take
+     * stepNanos, but neither goes past the deadline. If the steps shared one limit, a long wait would leave no time for
+     * the response, and that timeout would close a healthy connection.
      */
     Reply send(ClassicHttpRequest request, long stepNanos, long deadline) throws IOException {
         long connectDeadline = stepDeadline(stepNanos, deadline);
@@ -142,8 +142,8 @@ final class Lane {
         } finally {
             timeout.cancel(false);
             if (!busy.remove(connection) || System.nanoTime() - deadline >= 0) {
-                // Another thread may be about to time this connection out. If it were reused, that would fail the next
-                // request.
+                // The deadline has passed, or the lane was aborted, so another thread may be about to close this
+                // connection. Close it now, so that the next request does not get it and fail.
                 connection.close();
             }
         }

@@ -21,7 +21,8 @@ import java.util.stream.Collectors;
 
 /**
  * A stand-in for a cluster, so that an application's tests need no node. It serves the calls of Spring Session's
- * repositories. Locks exclude each other, but all saves merge, and no session is queued for listeners.
+ * repositories. Session locks work. But it detects no conflicts, so all saves merge, and it never tells listeners that
+ * a session has ended.
  */
 public final class MemoryClient extends Client {
     private static final Duration MAX_LOCK_WAIT = Duration.ofSeconds(13);
@@ -111,7 +112,8 @@ public final class MemoryClient extends Client {
     private Reply serveSession(Call call, String action, String id) {
         Session session = sessions.get(id);
         if (action.equals("rotate") && Boolean.TRUE.equals(call.json.get("clear"))) {
-            // A login that starts a new session is sent as a rotation of the browser's previous one, which may be gone.
+            // A rotation with "clear" is a login that replaces the browser's session with a new one. It must succeed
+            // even if the old session is gone.
             sessions.remove(id);
             return save(new Session(), call);
         }
@@ -207,7 +209,10 @@ public final class MemoryClient extends Client {
         return success(Map.of("sessions", found));
     }
 
-    /** An OpenID Connect login stores documents, which lead from a logout token to the user. */
+    /**
+     * Serves /v1/documents, the API's named JSON values. An OpenID Connect login stores the user's name there, so that
+     * a back-channel logout can look it up.
+     */
     private Reply serveDocument(Call call, String name) {
         if (call.method.equals("PUT")) {
             documents.put(name, call.json);

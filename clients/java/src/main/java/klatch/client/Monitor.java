@@ -29,8 +29,8 @@ final class Monitor {
 
     /** Starts one round of lookups, probes and discovery, without blocking. */
     void refresh() {
-        // Tell Outage that time has passed. Probes do that too, but if the first DNS lookup hangs, there is no address
-        // to probe.
+        // Let Outage check whether any address is ready. Each probe does that too. But if the first DNS lookup hangs,
+        // there is no address to probe, and the outage would go unnoticed.
         client.outage.probed(System.nanoTime(), client.addresses::anyReady);
         for (Address address : client.addresses.all()) {
             address.pool.closeExpired();

@@ -10,7 +10,10 @@ import java.util.function.LongSupplier;
  * under "Failing fast". It is thread-safe. Times are in nanoseconds.
  */
 final class Outage {
-    /** If no probe has ended for this long, the process was probably suspended, and its results are out of date. */
+    /**
+     * If {@link #probed} has not been called for this long, the process was probably suspended. The earlier probe
+     * results are then too old to show an outage.
+     */
     private static final long STALE_NANOS = TimeUnit.SECONDS.toNanos(10);
 
     private final long timeout;
@@ -31,7 +34,10 @@ final class Outage {
         lastWriteSuccess = lastResult;
     }
 
-    /** Records whether any address is ready. It is called when a probe ends, and when a round of probes starts. */
+    /**
+     * Records whether any address is ready. It is called when a probe ends, and when a round of probes starts. "began"
+     * is the start of that probe or round, from which a new outage is counted.
+     */
     synchronized void probed(long began, BooleanSupplier anyReady) {
         long now = clock.getAsLong();
         if (now - lastResult >= STALE_NANOS) {

@@ -5,8 +5,8 @@ import java.util.HashSet;
 import java.util.Set;
 
 /**
- * The attributes that a web request has read, which its save reports to the node. Getting an attribute that the request
- * has already written is no read. It is not thread-safe.
+ * The attributes that a web request has read. Its save reports them to the node. If the request writes an attribute
+ * first and gets it afterwards, that does not count as a read. This class is not thread-safe.
  */
 public final class Reads {
     private final Set<String> names = new HashSet<>();

@@ -23,13 +23,14 @@ public final class Reply {
             .create()
             .getAdapter(Object.class);
     /**
-     * The most that is read of a response, which is more than any node sends. A learned address may belong to another
-     * service, which never stops sending.
+     * The limit on a response's body. No node sends this much. But a learned address may belong to another service,
+     * whose response might never end.
      */
     private static final int MAX_BYTES = 64 << 20;
     /**
-     * The errors by which an older node is recognized. The first is for a snapshot or one of its newer fields. The
-     * second is how 0.2.0 refuses a snapshot in a call that creates a session.
+     * Parts of the error messages that show that a node is too old for this client. A node sends the first if it does
+     * not know the field "snapshot", or a field inside it. A node of 0.2.0 sends the second if a call that creates a
+     * session has a snapshot.
      */
     private static final List<String> OLD_NODE_ERRORS =
             List.of("unknown field", "\"snapshot\" belongs to a save or a rotation");
@@ -40,7 +41,7 @@ public final class Reply {
     private final String receipt;
     private final String etag;
     private final Map<String, Object> json;
-    /** Whether this is a success that cannot be from klatch, such as a maintenance page. */
+    /** Whether the status is 2xx, but the body is not klatch's JSON, as with a proxy's maintenance page. */
     private final boolean lacksJson;
     /** What follows the JSON: the binary attributes. */
     private final ByteBuffer trailer;
@@ -158,12 +159,18 @@ public final class Reply {
         return isError("snapshot-outdated");
     }
 
-    /** Reports whether a save has lost a conflict. Its web request must fail, unless it {@link #isLostPage}. */
+    /**
+     * Reports whether the node has refused a save because of a conflict. The web request must then fail, unless
+     * {@link #isLostPage} is true too.
+     */
     public boolean isRefused() {
         return isError("conflict");
     }
 
-    /** Reports whether a save has lost a conflict, but its web request is still served, as a page is. */
+    /**
+     * Reports whether a save has lost a conflict, but the browser still gets the application's response. That is the
+     * usual outcome for a GET or HEAD that loses.
+     */
     public boolean isDropped() {
         return "dropped".equals(json.get("outcome"));
     }
@@ -185,8 +192,9 @@ public final class Reply {
     }
 
     /**
-     * Reports whether a page's save has lost to a login, a logout or a lock, and has stored nothing. The page is
-     * served, but must leave the cookies alone: the browser may have the cookies of a login by now.
+     * Reports whether the save of a GET or HEAD has lost to another request's login, logout or lock, and has stored
+     * nothing. The page is still served. But it must not set or delete the session's cookies, because that could
+     * replace the ones that a concurrent login has just set.
      */
     public boolean isLostPage() {
         return status >= 400 && isDropped();
@@ -210,14 +218,17 @@ public final class Reply {
         return (String) json.get("warning");
     }
 
-    /** Returns the "version" for the {@link Snapshot} of the web request's next save, or 0. */
+    /** Returns the value that the web request's next save must send as "snapshot.version", or 0 if there is none. */
     public long snapshotVersion() {
         return Long.parseLong(object(json.getOrDefault("snapshot", json))
                 .getOrDefault("version", 0)
                 .toString());
     }
 
-    /** Returns the "saved" for the {@link Snapshot} of the web request's next save, or 0. */
+    /**
+     * Returns the session's version after this save, or 0 if the reply has none. The web request's next save sends it
+     * as "snapshot.saved".
+     */
     public long savedVersion() {
         Object saved =
                 json.containsKey("snapshot") ? object(json.get("snapshot")).get("saved") : json.get("version");

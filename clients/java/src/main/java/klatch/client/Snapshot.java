@@ -8,18 +8,19 @@ import java.util.Set;
 
 /**
  * What a web request has seen of its session, against which a node validates the request's save. A save first names
- * only the version. If that {@linkplain Reply#isOutdated is outdated}, it is repeated {@link #withContent}. The protocol
- * is in docs/reference/clients.md, under "Saving".
+ * only the version. If that {@linkplain Reply#isOutdated is outdated}, it is repeated {@link #withContent}. The
+ * protocol is in docs/reference/clients.md, under "Saving".
  */
 public final class Snapshot {
     /**
-     * An attribute that no session has, for {@link #yielding}. The node reports the first attribute that is in
-     * conflict, so this name sorts last, and any real conflict is reported instead.
+     * The name of the made-up attribute with which {@link #yielding} provokes a conflict. If several attributes are in
+     * conflict, the node reports the one whose name sorts first. The "~" makes this name sort last, so that it does not
+     * hide a real conflict.
      */
     private static final String NEVER_STORED = "~klatch:yield";
     /**
-     * A request that has read more attributes than this reports that it has read all of them, because the nodes limit
-     * the size of a snapshot.
+     * The most attribute names that a snapshot lists as read, because the nodes limit its size. Above that, the
+     * snapshot says that the request has read the whole session.
      */
     private static final int MAX_READS = 1000;
 
@@ -34,8 +35,8 @@ public final class Snapshot {
     /**
      * Creates a snapshot that only names its version. That is enough unless another request has saved meanwhile.
      *
-     * @param version the last version of the session that the request has seen in full, or 0. The save will not
-     *     overwrite a change that was made under the lock after that version.
+     * @param version the version of the session that the request's attributes are based on, or 0 if it is unknown. The
+     *     save will not overwrite a change that another request has made under the lock after that version.
      * @param saved the {@link Reply#savedVersion} of the request's previous save, or 0
      * @param bookkeeping the client's own attributes, which never conflict
      */
@@ -50,8 +51,9 @@ public final class Snapshot {
     }
 
     /**
-     * Returns the snapshot of a request that has found no session, and creates one. The caller adds the method and the
-     * status, from which the node tells a page from an action if the creation loses to a login.
+     * Returns the snapshot for a call that creates a session. That call loses if a concurrent login has just replaced
+     * the browser's cookie. The node then needs the web request's method and status to decide whether the request is
+     * still served, so the caller must add them.
      */
     public static Snapshot empty() {
         return new Snapshot(0, 0, Set.of()).withContent(Map.of(), new Reads());
@@ -73,20 +75,27 @@ public final class Snapshot {
     }
 
     /**
-     * Makes the save lose on purpose, when the Tomcat manager has found a conflict that the node cannot see. The
-     * snapshot claims to have read a value of an attribute that no session has, so that attribute seems to have been
-     * removed. The node then drops or refuses the save, and counts the conflict, like any other. Call it after
-     * {@link #withContent}, and not for a login, a rotation or a logout.
+     * Makes the save lose on purpose. The Tomcat manager uses this when it has found a conflict that the node cannot
+     * see.
+     *
+     * <p>The method adds a made-up attribute to the snapshot, and marks it as read. The stored session lacks that
+     * attribute, so the node concludes that another request has removed it, and handles that like any other conflict.
+     *
+     * <p>Call it after {@link #withContent}, and not for a login, a rotation or a logout.
      */
     public Snapshot yielding() {
-        // If the version were current, the node would accept the save without looking at the content.
+        // Send 0, which means "version unknown". With the current version, the node would accept the save without
+        // comparing attributes, and would miss the fake conflict that the next lines add.
         fields.put("version", "0");
         values.put(NEVER_STORED, true);
         read.add(NEVER_STORED);
         return this;
     }
 
-    /** Asks the node to merge a save with content attribute by attribute, whatever the request has read. */
+    /**
+     * Asks the node to merge each attribute separately, whatever the request has read, as Spring Session expects. It
+     * applies only to a snapshot {@link #withContent}.
+     */
     public Snapshot byAttribute() {
         fields.put("byAttribute", true);
         return this;

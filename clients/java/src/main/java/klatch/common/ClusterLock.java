@@ -24,8 +24,8 @@ public final class ClusterLock {
 
     public final String token;
     /**
-     * The key of the locked session. The lock survives a change of the session's ID, so a request that changes the ID
-     * must store the new key here.
+     * The key by which renewals and the release name the session. A request that changes the session's ID keeps its
+     * lock, and must set this field to the new key.
      */
     public volatile Key key;
 
@@ -79,9 +79,9 @@ public final class ClusterLock {
     }
 
     /**
-     * Sends a call that renews or releases the lock. A failure is only logged. If a release fails, the lock's TTL runs
-     * out. If renewals fail, the request may lose the lock, but cannot overwrite anything: the node refuses its save if
-     * another request has locked or changed the session since the lock was lost.
+     * Sends a call that renews or releases the lock. A failure is only logged, which is safe. After a failed release,
+     * the lock ends when its TTL runs out. After failed renewals, the request may lose the lock without noticing. If
+     * another request then locks or changes the session, the node refuses this request's save.
      */
     private void send(Call call) {
         try {

@@ -7,17 +7,18 @@ import java.util.zip.Deflater;
 import java.util.zip.Inflater;
 
 /**
- * Compresses large serialized values on their way to klatch. All other classes see the plain bytes, so a request that
- * changes nothing compresses nothing.
+ * Compresses large serialized values just before they are sent to the node. Changes are detected earlier, on the
+ * uncompressed bytes, so an unchanged value costs no compression.
  *
- * <p>The format is a magic number and the plain length, of four bytes each, a zlib stream (RFC 1950), and padding.
- * Zstandard would also find what repeats beyond 32 KB, but its Java libraries need native code or Unsafe.
+ * <p>A compressed value has four parts: a magic number (4 bytes), the uncompressed length (4 bytes), a zlib stream (RFC
+ * 1950), and padding (see {@link #MAX_RATIO}). It uses zlib because the Java libraries for Zstandard, which compresses
+ * better, need native code or Unsafe.
  */
 public final class Compression {
     /**
-     * The largest allowed ratio of a value's plain size to its stored size. With this ratio, the cluster's limit on a
-     * session's stored size also limits the memory that the session takes in this JVM. {@link #expand} refuses a value
-     * above the ratio, so {@link #compress} pads a value that would shrink more.
+     * A stored value may expand to at most this many times its size. The cluster limits only a session's stored size,
+     * so without this ratio, a small session could fill the JVM's heap. {@link #expand} refuses a value that would grow
+     * more. To stay within the ratio, {@link #compress} pads a value that compresses too well.
      */
     public static final int MAX_RATIO = 16;
 

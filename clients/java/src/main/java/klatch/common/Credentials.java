@@ -19,11 +19,11 @@ import klatch.client.Reply;
 public final class Credentials {
     /** The key in the request's cookie, or null. */
     public volatile Key requestedKey;
-    /** The key of the stored session that the request has ended, or null. */
+    /** The key of the session that this request has deleted from the cluster, or null. */
     public volatile Key deletedKey;
     /**
-     * The last Klatch-Proof header that the request has received, or null. The request sends it back with each call,
-     * which tells the node what the request has read.
+     * The last Klatch-Proof header that the request has received, or null. A proof is a token in which the node records
+     * what the request has read. The request sends it back with each call.
      */
     public volatile String proof;
 
@@ -34,9 +34,9 @@ public final class Credentials {
     }
 
     /**
-     * Forgets that the request has read and deleted a session. It is called after klatch has deleted a session whose
-     * attributes cannot be deserialized. That deletion is not the user's logout. So if this request goes on to log in,
-     * the node must not refuse the login as one that would undo a logout.
+     * Forgets that the request has read and deleted a session. It is called after klatch itself has deleted a session
+     * that cannot be deserialized. Otherwise the node could mistake that deletion for a logout, and refuse a later
+     * login in this request, since a login must not undo a logout.
      */
     public void forgetSession() {
         proof = null;
@@ -47,16 +47,16 @@ public final class Credentials {
      * Returns the call that stores a new session, without its body.
      *
      * @param user the session's user, or "" for a guest
-     * @param forVisitor whether a web request creates the session. The node then treats it as a first visit, which may
-     *     expire early if the visitor does not return. An import passes false, because its visitors may be away for
-     *     days.
+     * @param forVisitor true if a web request creates the session. The node may then expire a guest's session early,
+     *     unless the visitor returns. It is false outside a web request, as when sessions are imported from another
+     *     store: their visitors may be away for days.
      */
     public Call creation(Key key, String user, boolean forVisitor) {
         Key previous = previousKey();
         if (previous != null && !user.isEmpty()) {
             // The new session has a user, so this is a login. Send it as a rotation of the browser's previous session,
-            // even if that session has ended. From the previous secret, the node can see that two overlapping logins,
-            // or a login and a logout, come from one browser.
+            // even if that session has ended. A rotation carries the previous secret, which the node needs to detect
+            // that the same browser has logged in or out in a concurrent request.
             return new Call("POST /v1/session/rotate", previous.secret());
         }
         String deadSecret = replacesDeadCookie(user) ? previous.secret() : null;
@@ -65,13 +65,13 @@ public final class Credentials {
     }
 
     /**
-     * Reports whether the {@link #creation} of a session could overwrite a concurrent login. That is so if the new
-     * session is a guest's, and the request has sent a session cookie for which it has found no session.
+     * Reports whether a new session is for a guest who has sent a dead cookie: one for which no session was found.
      *
-     * <p>Ann's cookie may have stopped working because she has just logged in on another tab. The cookie of a new guest
-     * session would then replace the cookie of her login, so the node refuses the creation. The caller must send a
-     * snapshot with the request's method, from which the node decides what a refused request gets: a GET or HEAD is
-     * still served, while an action, such as a POST, gets 409.
+     * <p>The cookie may be dead because Ann has just logged in on another tab. The new guest cookie would then
+     * overwrite her login's cookie in the browser, so in that case the node refuses the {@link #creation}.
+     *
+     * <p>If the result is true, the caller must add a snapshot with the request's HTTP method to the creation. After a
+     * refusal, the method decides the response: a GET or HEAD is still served, while a POST gets 409.
      */
     public boolean replacesDeadCookie(String user) {
         return user.isEmpty() && previousKey() != null && proof == null;

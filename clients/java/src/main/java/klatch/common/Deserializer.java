@@ -15,7 +15,10 @@ import java.util.concurrent.atomic.AtomicReference;
  */
 public final class Deserializer {
     private static final String LIMITS = "maxarray=20000000";
-    /** Classes that well-known attacks use. Only a list of the allowed classes is a complete defense. */
+    /**
+     * Rejects the classes that well-known attacks use. It cannot stop other attacks. For that, the application must
+     * list its allowed classes in serialFilter, and reject all others.
+     */
     private static final String EXPLOITS = "!com.sun.org.apache.xalan.**;!org.apache.xalan.**;!com.sun.rowset.Jdbc*;"
             + "!org.apache.commons.collections.functors.*;!org.apache.commons.collections4.functors.*;"
             + "!java.rmi.server.RemoteObject;!javax.management.BadAttributeValueExpException";

@@ -12,8 +12,8 @@ import java.util.List;
  * deleted only by a save that replaces all references to it.
  *
  * <p>A reference can still lack its stream. Suppose that "cart" is declared independent (session.independent), and a
- * save loses a conflict. The node drops that save, including the stream, but still stores its independent attributes,
- * and so the reference in "cart". An attribute whose stream is missing reads as absent.
+ * save loses a conflict. The node then stores only that save's independent attributes: it stores the reference in
+ * "cart", but drops the stream. An attribute whose stream is missing reads as absent.
  */
 public final class Group {
     public static final String TAG = "Linked";

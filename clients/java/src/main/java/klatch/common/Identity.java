@@ -3,13 +3,13 @@ package klatch.common;
 import java.util.HashMap;
 import java.util.Map;
 
-/** Describes to the node how a save changes a session's ID and user. A user of "" is a guest. */
+/** Tells the node how a save changes a session's {@link Key} and user. A user of "" is a guest. */
 public final class Identity {
     private Identity() {}
 
     /**
-     * Returns the fields about ID and user for the body of a create, save or rotate. docs/reference/http-api.md
-     * explains them, under "Following a framework's rules".
+     * Returns the JSON fields that set a session's secret and user, for a call that creates, saves or rotates the
+     * session. docs/reference/http-api.md explains them, under "Following a framework's rules".
      *
      * @param storedKey the key under which the session is stored, or null for a new session
      * @param key the key that the session has after the call
@@ -24,10 +24,9 @@ public final class Identity {
         if (!user.equals(previousUser) || (hasNewKey && !user.isEmpty())) {
             fields.put("user", user);
         } else if (hasNewKey && storedKey != null) {
-            // A stored session gets a new ID, and klatch knows no user for it. This may still be a login, if the
-            // application keeps its user in an attribute that klatch does not know. So mark the call as a login. The
-            // node lets a login succeed if its form is submitted twice, whereas a second plain rotation would get 409.
-            // The node also refuses a login that would undo a concurrent logout.
+            // The application has changed the session ID of what looks like a guest. That may be a login whose user
+            // klatch cannot see, so tell the node to treat it as one. Otherwise a login form that is submitted twice
+            // would get 409, and a slow login could undo a concurrent logout.
             fields.put("login", true);
         }
         if (!hasNewKey && !user.equals(previousUser) && !user.isEmpty()) {

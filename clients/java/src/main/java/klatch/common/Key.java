@@ -12,9 +12,9 @@ import klatch.client.Call;
  * The three names of one session:
  *
  * <ul>
- *   <li>the cookie, which the browser has;
+ *   <li>the cookie's value, which the application knows as the session ID;
  *   <li>the secret, which this library derives from the cookie, and sends with its calls to the cluster;
- *   <li>the secret's hash, which is the session's ID in the cluster.
+ *   <li>klatch's ID for the session, which is a hash of the secret.
  * </ul>
  *
  * <p>If a session was found by listing a user's sessions, only the hash is known, and the secret is null.
@@ -84,12 +84,12 @@ public final class Key {
     }
 
     /**
-     * Returns a call that reads the session without counting as the visitor's activity. The call does not restart the
-     * idle timeout.
+     * Returns a call that reads the session without counting as the visitor's activity. "?passive" keeps the call from
+     * restarting the idle timeout.
      *
-     * <p>The call names the session by its ID, not by its secret. If the store is short of space, the node shortens the
-     * timeout of a guest who has come only once. A read with the secret would count as that guest's second visit, and
-     * restore the full timeout.
+     * <p>The call also names the session by its {@link #id}, because the node takes any read with the secret for a
+     * visit. A guest who has come only once would then count as having returned, and the node could no longer expire
+     * that session early to free space.
      */
     public Call inspection(String moreParameters) {
         return new Call("GET /v1/sessions/" + id + "?passive" + moreParameters, null)

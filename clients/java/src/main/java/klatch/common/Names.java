@@ -16,9 +16,9 @@ public final class Names {
     public static final String PRINCIPAL = INTERNAL + "principal";
     public static final String AUTH_TYPE = INTERNAL + "authType";
     /**
-     * The name under which this library handles a session's maximum inactive interval, as if the interval were an
-     * attribute. The node normally stores the interval in a field of its own, the idle timeout. Only a negative
-     * interval, which that field cannot hold, is really stored as an attribute.
+     * The name of a pseudo-attribute that holds the session's maxInactiveInterval, so that the code for attributes also
+     * tracks changes of the interval. A save sends the value as the session's idle timeout. That timeout cannot be
+     * negative, so a negative interval is stored as a real attribute of this name.
      */
     public static final String TIMEOUT = INTERNAL + "timeout";
     /** The prefix of the attributes that hold the serialized stream of a {@link Group}. */
@@ -30,7 +30,10 @@ public final class Names {
      */
     public static final String ORIGINAL = INTERNAL + "name:";
 
-    /** The prefix of the session notes that are stored in the cluster. Tomcat's other notes stay in their JVM. */
+    /**
+     * Notes are the values that Tomcat keeps in a session beside its attributes (Session.setNote). A note is stored in
+     * the cluster only if its name has this prefix.
+     */
     public static final String NOTE_PREFIX = "klatch.";
 
     private static final String NOTE = INTERNAL + NOTE_PREFIX;

@@ -31,8 +31,8 @@ public final class Revision {
     }
 
     /**
-     * Reports whether another request, such as a login, has changed the session's ID. If so, the browser may have the
-     * cookies for the new ID by now, and the current request's response must not overwrite those cookies.
+     * Reports whether another request, such as a login, has given the session a new cookie. The browser may have that
+     * cookie by now, so the current request's response must not overwrite it, or its version cookie.
      */
     public boolean isReplaced() {
         return json.containsKey("replaced");
@@ -60,7 +60,8 @@ public final class Revision {
 
     /**
      * Returns a lower bound for the time since the session's last request. The exact time is unknown, because the node
-     * records only one request per tenth of the idle timeout, and none if the session has no timeout.
+     * does not record every request: "lastAccess" may be behind by a tenth of the idle timeout. If the session has no
+     * timeout, "lastAccess" may be behind by any amount.
      */
     public long minIdleMillis() {
         long timeout = TimeUnit.SECONDS.toMillis(number("idleSeconds"));
@@ -162,8 +163,8 @@ public final class Revision {
 
     /**
      * Returns encoded values as they are sent to the node: large values are compressed, and a name that the node would
-     * refuse is replaced by a hash. Compression takes a while, so the caller must not be synchronized on a session,
-     * where it would hold up the session's other requests.
+     * refuse is replaced by a hash. Do not call it while synchronized on a session: compression is slow, and the
+     * session's other requests would have to wait.
      */
     public static Map<String, Object> toWire(Map<String, Object> values) {
         var wire = new HashMap<String, Object>();

@@ -14,21 +14,23 @@ import klatch.client.Client;
 import klatch.client.Reply;
 
 /**
- * Finds users by their aliases. An alias is another name for a user, such as the ID by which an OpenID Connect logout
- * token refers to her. Each alias is a document in the cluster, which lists the users who have that alias. The document
- * is made to expire later than those users' sessions do.
+ * Finds users by their aliases. An alias is another name for a user. For example, an OpenID Connect logout token does
+ * not have Ann's user name, but only the identity provider's ID for her.
+ *
+ * <p>For each alias, the cluster stores a JSON document that lists the users who have that alias. The document's TTL is
+ * chosen so that it outlives the sessions that were logged in with the alias.
  */
 public final class UserAliases {
     private static final String PATH = "/v1/documents/tomcat-alias-";
     /**
-     * Extra lifetime that each write gives an alias, beyond the time that its caller has asked for. The alias of an
-     * active session thus needs a write only about twice a day, and not in each request.
+     * Extra lifetime that an alias gets whenever it is written. An alias must outlive its session, and each request
+     * extends the session. Without the slack, each request would thus have to write the alias again.
      */
     private static final Duration SLACK = Duration.ofHours(12);
 
     /**
-     * How long the document of an alias must outlive the session that was logged in with that alias. The margin allows
-     * for clock skew, and for an outage during which the document's lifetime cannot be extended.
+     * How much later than its session an alias must expire. The margin covers clock skew, and an outage in which the
+     * session stays in use but the alias cannot be renewed.
      */
     private static final Duration MARGIN = Duration.ofHours(12);
 
@@ -43,8 +45,8 @@ public final class UserAliases {
     }
 
     /**
-     * Returns the alias for a name with several parts, such as an issuer and an ID. The alias is a hash, and has no
-     * spaces.
+     * Hashes the parts of a name, such as an identity provider's URL and its ID for a user, into one alias. An alias
+     * has no spaces, so callers can join several aliases with spaces.
      */
     public static String of(String... parts) {
         return Key.hash(String.join("\0", parts));

@@ -16,7 +16,7 @@ public final class UserAttributes {
     public static final String SHIRO = "org.apache.shiro.subject.support.DefaultSubjectContext_PRINCIPALS_SESSION_KEY";
     /**
      * The methods that return the user of Spring's SecurityContext and of Shiro's PrincipalCollection. They are called
-     * by reflection, because the jar may be in Tomcat's lib, from where it cannot load those classes.
+     * by reflection, because klatch's jar may be in Tomcat's lib folder, where Spring and Shiro are not visible.
      */
     private static final List<String> GETTERS = List.of("getAuthentication", "getPrimaryPrincipal");
 
@@ -58,7 +58,10 @@ public final class UserAttributes {
         return names.contains(name);
     }
 
-    /** Returns the user that an attribute's value names, or "". It may call the application's getters. */
+    /**
+     * Returns the name of the user in an attribute's value, or "" if there is none. This may run application code,
+     * namely the value's getters.
+     */
     public String namedBy(String name, Object value) {
         if (value == null || !isIdentifiedBy(name)) {
             return "";

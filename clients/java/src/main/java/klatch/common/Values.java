@@ -44,11 +44,12 @@ public final class Values {
     }
 
     /**
-     * Reports whether a value could be changed in place, so that sharing the object differs from having an equal copy.
-     * That is so for a list or an object of the application's own class, but not for a string, an enum or a Locale.
+     * Reports whether a value could be changed in place. That is so for a list or an object of the application's own
+     * class, but not for a string, an enum or a Locale.
      *
-     * <p>Callers ask before they draw a conclusion from {@code ==}. If two attributes hold the same list, for example,
-     * they must be serialized together. If they hold the same string, that means nothing.
+     * <p>Only for such a value does it matter whether two references are the same object. If two attributes hold the
+     * same list, a change to one shows in both, so they must be serialized together. Two attributes that hold the same
+     * string can be stored separately.
      */
     public static boolean hasIdentity(Object value) {
         if (isPlain(value) || value instanceof Enum) {
@@ -63,11 +64,11 @@ public final class Values {
     }
 
     /**
-     * Guesses whether an object can change, in order to avoid needless warnings. If two attributes contain the same
-     * object, other servers may get two copies of it. The Tomcat manager warns about that only if the object can
-     * change, since the copies could then diverge.
+     * Guesses whether an object can change. The guess is true for a collection or a map, and for an object with a
+     * serialized field that is not final.
      *
-     * <p>The guess is true for a collection or a map, and for an object with a serialized field that is not final.
+     * <p>The Tomcat manager uses it to decide on a warning. If two attributes contain the same object but are
+     * serialized separately, other servers get two copies of it. That is worth a warning only if the copies can change.
      */
     public static boolean looksMutable(Object value) {
         int fixed = Modifier.FINAL | Modifier.STATIC | Modifier.TRANSIENT;
@@ -79,7 +80,10 @@ public final class Values {
         return value instanceof Collection || value instanceof Map;
     }
 
-    /** Encodes a {@linkplain #isPlain plain} value as JSON. Unlike serialization, this runs no application code. */
+    /**
+     * Encodes a {@linkplain #isPlain plain} value as JSON. It runs no application code, so it is safe to call while
+     * synchronized on a session.
+     */
     public static Object encodePlain(Object value) {
         if (value instanceof Integer) {
             return BigDecimal.valueOf((Integer) value);

@@ -15,8 +15,8 @@ public final class PathPrefixes {
             "GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS|QUERY|PURGE|PROPFIND|PROPPATCH|MKCOL|COPY|MOVE|LOCK|UNLOCK|REPORT";
     private static final Pattern ENTRY = Pattern.compile("(?:(" + METHOD + ") )?(/.*)");
     /**
-     * Finds what would make an entry match no request: a route pattern, a query, several paths, or a part such as "//"
-     * that the container removes from each request's path.
+     * Detects an entry that could never match a request. Such an entry has a route pattern, a query, several paths, or
+     * a part such as "//", which the container removes from each request's path.
      */
     private static final Pattern NOT_A_PREFIX = Pattern.compile("[*{<\\[(|\\\\]|/:|\\$$|[?#]|;| /|//|/\\.\\.?(/|$)");
 
@@ -68,9 +68,10 @@ public final class PathPrefixes {
      * Reports whether a request matches an entry of this list, and no entry of "exempt". For lockPaths, such a request
      * takes the session's lock.
      *
-     * <p>A URI with a "." or ".." segment is selected whatever its path, if any entry covers its method. Without that
-     * rule, a visitor could avoid the lock on "/cart" by sending "/cart/..": the container takes that URI for "/", but
-     * Spring MVC routes it to "/cart/{name}". Browsers never send such a URI.
+     * <p>If the URI has a "." or ".." segment, paths are ignored: the result is true if any entry covers the request's
+     * method. Otherwise a visitor could avoid the lock on "/cart" by sending "/cart/..". The container takes that URI
+     * for "/", but Spring MVC routes it to "/cart/{name}". Ordinary requests are not affected, since browsers never
+     * send such a URI.
      *
      * @param path decoded and normalized, and without the context path
      * @param uri the path as the visitor has sent it

@@ -29,17 +29,17 @@ public final class Requests {
         }
         String servlet = request.getPathInfo() == null ? "" : request.getServletPath();
         String pattern = servlet + withinServlet;
-        // If the request was forwarded, or has gone to an error page, Spring's pattern describes that target.
-        // Developers copy the reported routes into lockPaths, which is compared only with a request's original path. So
-        // return the pattern only if the original path begins with the pattern's text before its first wildcard.
+        // Developers copy routes from the list of conflicts into lockPaths, so a route must fit the request's original
+        // path. Spring's pattern may not: after a forward or an error, it describes the page that the request was sent
+        // on to. So return a pattern such as "/cart/{id}" only if the path begins with "/cart/".
         String[] parts = pattern.split("[{*?]", 2);
         boolean coversPath = parts.length == 2 && parts[0].startsWith("/") && path.startsWith(parts[0]);
         return coversPath ? pattern : path;
     }
 
     /**
-     * Reports whether a response is an event stream or a download. The user goes on to other pages while such a
-     * response lasts, so its request must release the lock when the headers are sent.
+     * Reports whether a response is an event stream or a download. Such a response can last long, so its request must
+     * release the session's lock when the headers are sent. Otherwise the user's other pages would wait for the lock.
      */
     public static boolean isStreamOrDownload(HttpServletResponse response) {
         return hasType(response.getContentType(), "text/event-stream")

@@ -39,15 +39,17 @@ public final class SessionLock {
     private SessionLock() {}
 
     /**
-     * Locks the request's session, brings it up to date, and returns the block's result. It then saves and releases the
-     * lock, also if the block has thrown. A request that already has the lock still has it afterwards.
+     * Locks the request's session, brings it up to date, runs the block, and returns the block's result. Before
+     * returning, it saves the session and releases the lock, also if the block has thrown. A request that already had
+     * the lock keeps it.
      *
      * <p>Bringing the session up to date may replace the session's objects, so call {@code getAttribute} again in and
      * after the block.
      *
-     * <p>If the session is not klatch's, as under MockMvc, this is {@code synchronized (session)}, and warns once.
+     * <p>If klatch does not manage the session, as under MockMvc, the block runs in {@code synchronized (session)}
+     * instead, and a warning is logged once.
      *
-     * @param request a request that has not ended, or a wrapper of it. Any thread may pass it.
+     * @param request a request that has not ended, or a wrapper of it. The caller need not be on the request's thread.
      * @throws klatch.client.KlatchException if the session has ended, or cannot be locked or saved
      * @throws IllegalStateException if the application has a second copy of klatch's jar
      */

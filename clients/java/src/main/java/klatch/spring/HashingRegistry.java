@@ -3,15 +3,17 @@ package klatch.spring;
 import java.util.function.Function;
 
 /**
- * One of klatch's implementations of Spring Security's SessionRegistry. klatch stores no cookies, so these registries
- * list a session under its {@linkplain klatch.common.Key#id hash}, and not under the ID in its cookie. This interface
- * is not for applications, and may change in any release.
+ * Implemented by klatch's versions of Spring Security's SessionRegistry. Spring expects a registry to list sessions by
+ * their cookie values. The cluster stores only a {@linkplain klatch.common.Key#id hash} for each session, so these
+ * registries list the hashes instead. This interface is not for applications, and may change in any release.
  */
 public interface HashingRegistry {
     /**
-     * Calls a function with the hash of a session's ID. While the function runs, the registry lists all sessions under
-     * their hashes. At other times, the registry makes an exception for the calling request's own session, and lists
-     * that one under the ID in its cookie.
+     * Runs a function during which the registry lists every session under its hash. Normally, the calling request's own
+     * session is listed under its cookie value instead.
+     *
+     * @param sessionId a session's cookie value
+     * @param function receives that session's hash
      */
     <T> T withHashes(String sessionId, Function<String, T> function);
 }

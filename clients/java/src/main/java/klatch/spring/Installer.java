@@ -53,8 +53,8 @@ final class Installer implements ServletContextInitializer, LifecycleListener, H
                         && standard.getSessionAttributeValueClassNameFilter() == null,
                 "klatch replaces Tomcat's manager, whose limit or filters would be lost. Use klatch's properties");
         context.setManager(manager);
-        // Spring Boot reacts to setManager by giving the manager Spring Boot's own ID generator. Replace that
-        // generator, because klatch's manager needs Tomcat's standard one.
+        // During setManager, Spring Boot gives the manager its own session ID generator. Put Tomcat's standard one
+        // back: klatch's manager refuses to start with any other, because it must be sure that session IDs are random.
         manager.setSessionIdGenerator(new StandardSessionIdGenerator());
         context.addLifecycleListener(this);
     }

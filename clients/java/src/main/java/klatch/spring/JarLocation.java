@@ -1,9 +1,10 @@
 package klatch.spring;
 
 /**
- * Checks that klatch's jar is inside the application. Spring Boot finds klatch's auto-configuration even if the jar is
- * in Tomcat's {@code lib}. A class in that folder cannot load Spring's classes, so this class refers to none of them.
- * It is public only so that Spring can call it.
+ * Keeps klatch's auto-configuration from running if klatch's jar is in Tomcat's {@code lib}, and not inside the
+ * application. Spring Boot finds the auto-configuration there too, but classes in that folder cannot load Spring's
+ * classes. This check must work there, so it imports nothing from Spring. The class is public only so that Spring can
+ * call it.
  */
 public final class JarLocation {
     private JarLocation() {}
@@ -20,8 +21,9 @@ public final class JarLocation {
             return true;
         }
         if (nodes != null && !nodes.equals(System.getenv("KLATCH_NODES"))) {
-            // The application has set klatch.nodes itself. A value that comes from KLATCH_NODES is no error, because
-            // that variable may be meant for a <Manager> in context.xml.
+            // The application's own properties ask for the auto-configuration, which cannot run. The environment
+            // variable KLATCH_NODES also sets klatch.nodes, but is no error: it may be meant for a <Manager> in
+            // context.xml.
             throw new IllegalStateException("klatch.nodes is set, but klatch's jar is outside the application. "
                     + "Add it to WEB-INF/lib, or replace the klatch properties with a <Manager> in context.xml");
         }

@@ -18,24 +18,25 @@ import org.springframework.security.oauth2.client.oidc.session.OidcSessionRegist
 
 /**
  * Lets any server with the Tomcat manager handle an OpenID Connect back-channel logout, in which the identity provider
- * posts a logout token to the application. The token has only the provider's IDs for the user and the login. So each
- * login stores those IDs, called {@linkplain OidcAliases aliases}, in the cluster and in its session, and a token's
- * aliases then lead to that session.
+ * posts a logout token to the application. {@link OidcAliases} explains how the token leads to the sessions to end.
  *
- * <p>Spring logs a session out by sending itself a request with the session's cookie. klatch never stores cookies, so
- * only the server that has handled the login can let Spring do that. Any other server ends the session directly.
+ * <p>Spring logs a session out by sending itself a request with the session's cookie. The cluster stores no cookies, so
+ * this class leaves the logout to Spring only if this server has handled the login, and still has the session in
+ * memory. Otherwise it deletes the session from the cluster itself.
  */
 @ConditionalOnMissingBean(OidcSessionRegistry.class)
 final class KlatchOidcSessionRegistry implements OidcSessionRegistry, ServletRequestListener {
     /**
-     * The name of a {@linkplain SessionNotes note} in the session. The note has the identity provider's IDs for the
-     * session's login ({@link OidcAliases}), separated by spaces.
+     * The name of the {@linkplain SessionNotes session note} that holds the {@linkplain OidcAliases aliases} by which a
+     * logout token finds the session. They are separated by spaces.
      */
     private static final String ALIASES = "oidc";
-    // The names of two Tomcat session notes that are not stored in the cluster. The note LOGIN has Spring's
-    // OidcSessionInformation for the login. The other note's name is RENEWED_UNTIL followed by the user's name. That
-    // note has the time at which the cluster forgets the login's aliases (see OidcAliases).
+    /** The name of the Tomcat session note that holds Spring's OidcSessionInformation. The note stays in this JVM. */
     private static final String LOGIN = "oidc.login";
+    /**
+     * This prefix plus the user's name is the name of a Tomcat session note, which stays in this JVM. The note holds
+     * the time at which the login's {@linkplain OidcAliases aliases} expire in the cluster.
+     */
     private static final String RENEWED_UNTIL = "oidc.until.";
 
     private final UserSessions users;
@@ -52,9 +53,9 @@ final class KlatchOidcSessionRegistry implements OidcSessionRegistry, ServletReq
     public void saveSessionInformation(OidcSessionInformation login) {
         Session session = notes.current();
         if (session == null || !session.getId().equals(login.getSessionId())) {
-            // The session is not the calling request's, so this call is not for a login. Spring also calls this method
-            // after it has failed to log a session out, in order to register that session again. klatch has never
-            // removed the registration, so there is nothing to do.
+            // Spring calls this method at a login, for the request's own session. It also calls it after a failed
+            // back-channel logout, to register that logout's session again. This is the second case. It needs no work,
+            // because this registry never removes a registration before the session ends.
             return;
         }
         notes.set(session, ALIASES, String.join(" ", OidcAliases.ofLogin(login)));

@@ -9,18 +9,16 @@ import org.springframework.security.oauth2.server.authorization.oidc.authenticat
 import org.springframework.security.oauth2.server.authorization.oidc.authentication.OidcLogoutAuthenticationToken;
 
 /**
- * Makes the logout endpoint of Spring's authorization server accept the ID tokens that its token endpoint has issued.
- * Both endpoints compute the claim "sid" from a session ID, but with klatch they would use different IDs:
+ * Makes the logout endpoint of Spring's authorization server work with klatch. That endpoint accepts an ID token only
+ * if the token's claim "sid" matches the browser's session. Without this class, it would never match:
  *
  * <ul>
- *   <li>The token endpoint gets no session cookie, so it takes the ID from the SessionRegistry. klatch stores no
- *       cookies, so the registry returns the session's hash.
- *   <li>The logout endpoint takes the ID from the browser's cookie. It would compute another "sid", and refuse the ID
- *       token.
+ *   <li>The token endpoint gets no session cookie, so it computes "sid" from the session's entry in the
+ *       SessionRegistry. klatch's registry has only the session's hash.
+ *   <li>The logout endpoint computes the expected "sid" from the browser's cookie.
  * </ul>
  *
- * <p>So this class gives the logout endpoint the hash in place of the cookie. That endpoint still refuses the ID token
- * of another session.
+ * <p>So this class gives the logout endpoint the session's hash in place of the cookie.
  */
 final class OidcLogoutPostProcessor implements BeanPostProcessor {
     private final BeanFactory beans;
@@ -30,9 +28,11 @@ final class OidcLogoutPostProcessor implements BeanPostProcessor {
     }
 
     /**
-     * Wraps the logout endpoint's AuthenticationProvider when Spring Security adds it to a filter chain. A provider
-     * that the application declares as a bean is not wrapped when Spring creates that bean, because other beans may
-     * inject the provider by its class.
+     * Wraps the logout endpoint's AuthenticationProvider. Spring Security passes the provider to this method when it
+     * builds a filter chain.
+     *
+     * <p>If the application declares the provider as a bean, it also comes here earlier, under its bean name. It is not
+     * wrapped then, because the wrapper has another class, which would break injection by the provider's class.
      */
     @Override
     public Object postProcessAfterInitialization(Object bean, String name) {

@@ -16,7 +16,7 @@ import org.springframework.util.ClassUtils;
 /**
  * Stops the start if Spring Security would keep a session registry in one server's memory. Such a registry misses the
  * logins on other servers, so neither maximumSessions nor a back-channel logout reaches those sessions. It also misses
- * the end of some sessions, which then count against their user's limit forever.
+ * that a session has ended on another server, and counts that session against its user's limit forever.
  *
  * <p>This class refers to Spring Security's classes by name, because an application may lack them. It is not for
  * applications, and may change in any release.
@@ -59,7 +59,7 @@ public final class RegistryCheck implements BeanPostProcessor {
 
     /**
      * Stops the start if maximumSessions uses a registry that is not a bean, as with {@code sessionRegistry(new
-     * SessionRegistryImpl())}.
+     * SessionRegistryImpl())}. Such a registry probably knows only one server's sessions.
      *
      * <p>This method runs when Spring initializes the filter for maximumSessions. That filter does not reveal its
      * registry, so the check is indirect. klatch's registry bean is lazy, and is created only when something asks for

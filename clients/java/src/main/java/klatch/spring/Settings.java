@@ -73,7 +73,7 @@ public final class Settings {
         return binder.bind(name, type).orElse(null);
     }
 
-    /** Returns a property as text, or null. A list is joined by commas, even if it was written as a YAML list. */
+    /** Returns a property as text, or null. The items of a list, such as klatch.nodes in YAML, are joined by commas. */
     public String text(String name) {
         if (LISTS.contains(name)) {
             return binder.bind(name, String[].class)
@@ -84,9 +84,9 @@ public final class Settings {
     }
 
     /**
-     * Returns the names of the properties that are set under a prefix. Callers stop the start if they find an unknown
-     * name. So environment variables are left out: a variable such as KLATCH_PORT may come from Kubernetes, or be meant
-     * for a node.
+     * Returns the names of the properties that are set under a prefix, except those from environment variables. Callers
+     * stop the start if they find an unknown name, and an unrelated variable must not cause that. KLATCH_PORT, for
+     * example, may come from Kubernetes, or be meant for a node.
      */
     public Set<ConfigurationPropertyName> names(ConfigurationPropertyName root) {
         var names = new HashSet<ConfigurationPropertyName>();

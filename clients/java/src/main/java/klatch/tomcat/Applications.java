@@ -9,15 +9,18 @@ import org.apache.catalina.Manager;
 import org.apache.catalina.session.ManagerBase;
 
 /**
- * Ensures that each application has a name of its own. Two applications with the same name would accept each other's
+ * Ensures that each web application has a name of its own. The name, set by the Manager's "application" attribute, is
+ * what separates the applications' sessions in klatch. Two applications with the same name would accept each other's
  * cookies, and so each other's logins.
  */
 final class Applications {
     private Applications() {}
 
     /**
-     * Returns the configured name, or the default if that is null. It throws IllegalArgumentException for a root
-     * application, which has no default.
+     * Returns the application's name. If none is configured, the name is the context path, preceded by the virtual host
+     * unless that is the default host.
+     *
+     * @throws IllegalArgumentException if no name is configured, and the context path is empty
      */
     static String nameOf(Context context, String configured) {
         if (configured != null) {
@@ -32,15 +35,20 @@ final class Applications {
         return (host.equalsIgnoreCase(engineOf(context).getDefaultHost()) ? "" : host) + context.getPath();
     }
 
-    /** Returns the virtual host and the context path, which the versions of a parallel deployment have in common. */
+    /**
+     * Returns the virtual host and the context path. In Tomcat's parallel deployment, all versions of an application
+     * have the same location.
+     */
     static String locationOf(Context context) {
         return context.getParent().getName() + (context.getPath().isEmpty() ? "/" : context.getPath());
     }
 
     /**
-     * Throws IllegalArgumentException if another application of this Tomcat has the same name. Applications are
-     * compared by their managers' getName, so the given manager's getName must already include the name. If two
-     * applications with one name start in parallel, at least one of them then sees the other.
+     * Throws IllegalArgumentException if another application of this Tomcat has the same name.
+     *
+     * <p>This method compares the results of the managers' getName(), which include the application's name. So the
+     * manager must set its name before it calls this method. That order also ensures that if two applications with one
+     * name start in parallel, at least one sees the other.
      */
     static void requireUnique(KlatchManager manager, String name) {
         String location = locationOf(manager.getContext());

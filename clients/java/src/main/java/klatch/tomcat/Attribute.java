@@ -16,9 +16,9 @@ import klatch.common.Values;
  * once the save has succeeded.
  */
 final class Attribute {
-    /** The encoded form of an attribute that klatch does not have. */
+    /** Stands in for the encoded value of an attribute that is absent or has been removed. */
     static final Object REMOVED = Call.REMOVED;
-    /** Marks a {@link #placeholder()}, as in <code>{"Local":"5f1c..."}</code>. */
+    /** The key in the JSON object of a {@link #placeholder()}, as in <code>{"Local":"5f1c..."}</code>. */
     private static final String LOCAL = "Local";
 
     final String name;
@@ -50,24 +50,26 @@ final class Attribute {
     /**
      * The requests that may have made the value's unsaved changes: the request that has assigned the value, and all
      * requests that got the object from getAttribute. The changes may be based on anything that these requests have
-     * read. So whichever request saves the value must also report their reads to klatch.
+     * read. So whichever request saves the value must report the reads of all these requests, for the node's conflict
+     * check.
      */
     final Set<View> writers = new HashSet<>(2);
 
     /**
      * Whether a background thread has changed the value, and no running request is going to save it. The session's next
-     * request saves it, or else the manager's periodic task.
+     * request or the manager's periodic task will save it, whichever comes first.
      */
     boolean changedInBackground;
     /**
-     * Whether a background thread has removed the attribute, and no running request was going to save the removal.
-     * {@link #changedInBackground} is cleared as soon as a request or the manager becomes responsible for the save, but
-     * this flag stays set, so that {@link State#split} can still recognize the removal.
+     * Whether a background thread has removed the attribute while no running request was going to save the removal.
+     * Such a removal may be a logout, so {@link State#split} must not undo it when it discards unsaved changes.
+     * {@link #changedInBackground} cannot tell it that, because that flag is cleared before the save.
      */
     boolean removedInBackground;
     /**
-     * Whether other requests must not save this value, because it may contain the changes of a failed request. The flag
-     * is set only if the failed request held the lock, or used this attribute to change the session's user.
+     * Whether other requests must not save this value. Overlapping requests share the object, so it may contain the
+     * changes of a request that has failed. The flag is set only if that request held the session's lock, or used this
+     * attribute to change the session's user.
      */
     boolean rejected;
 
@@ -95,14 +97,14 @@ final class Attribute {
     }
 
     /**
-     * Returns the random placeholder that klatch stores in place of a value that is not serializable, or that a setting
-     * {@linkplain #excluded keeps in this JVM}. Other servers read the attribute as absent, but can remove it, as in a
-     * logout.
+     * Returns the random placeholder that klatch stores in place of a value that only this JVM has, because the value
+     * is not serializable or is {@link #excluded}. Other servers read the attribute as absent, but can remove it, as in
+     * a logout.
      *
-     * <p>Assigning another such value keeps the placeholder, so that each server can have an object of its own. But a
-     * value that is assigned after a removal gets a new placeholder. Suppose that Ann logs out on another server, and
-     * Bob logs in and sets the attribute there. If the placeholder were the same, this server would see no change, and
-     * give Ann's object to Bob.
+     * <p>A server discards its object when the stored placeholder changes. So assigning another such value keeps the
+     * placeholder, and the other servers keep their own objects. But a value that is assigned after a removal gets a
+     * new placeholder. Suppose that Ann logs out on another server, and Bob logs in and sets the attribute there. If
+     * the placeholder were the same, this server would see no change, and give Ann's object to Bob.
      */
     Object placeholder() {
         if (placeholder == null) {
@@ -230,8 +232,8 @@ final class Attribute {
     }
 
     /**
-     * Reports whether {@link #encoded} needs a save. It does if it differs from the stored value. It also does if a
-     * save in flight is about to store a different value.
+     * Reports whether {@link #encoded} needs a save. It does if it differs from the stored value. Even if the two are
+     * equal, it needs one if a save in flight is about to replace the stored value with something else.
      */
     boolean isUnsaved() {
         boolean isStored = encoded.equals(stored) || encoded.equals(baseline);

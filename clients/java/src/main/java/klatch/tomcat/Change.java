@@ -25,15 +25,17 @@ final class Change {
     final Map<String, Object> values = new HashMap<>();
 
     /**
-     * The old stored values, by name, of the attributes that this request writes, and that another request on this
-     * server has saved meanwhile. Suppose that a page reads the cart, a locked checkout empties the cart, and the page
-     * then assigns the cart. The snapshot that the two requests share already has the empty cart, so klatch would see
-     * no conflict. The page's save therefore puts the old cart from this map in its snapshot.
+     * The values that this save's snapshot must show in place of the current ones, by attribute name. It has an entry
+     * if this request writes an attribute that another request on this server has saved meanwhile.
+     *
+     * <p>For example, a page reads the cart, a locked checkout empties it, and the page then assigns it. Requests on
+     * one server share their snapshot, which by now has the empty cart, so klatch would see no conflict. This map keeps
+     * the cart that the page has read, so that klatch does see the conflict.
      */
     final Map<String, Object> outdated = new HashMap<>();
 
     final String previousUser;
-    /** The user after the change, or "". */
+    /** The session's user after this call, or "" for a guest. */
     final String user;
 
     Change(KlatchManager manager, View view, Collection<Attribute> changed) {
@@ -46,8 +48,8 @@ final class Change {
             put(Names.TIMEOUT, state.attribute(Names.TIMEOUT).encoded);
         }
         if (state.hasNewKey() && endsLogin()) {
-            // When a change of ID also ends the user's login, klatch starts an empty session. But the Servlet API keeps
-            // the attributes, so send them all again.
+            // The call changes the session's ID, and also logs the user out or replaces the user. klatch then carries
+            // no attributes over to the new ID. But changeSessionId must keep them, so send them all again.
             state.attributes.forEach((name, attribute) -> put(name, attribute.stored));
         }
         deleteReplacedStreams(state, changed);
@@ -61,7 +63,8 @@ final class Change {
 
     /**
      * Names the three largest values, for the error about an oversized session. The node cannot name them: it does not
-     * read a body that is too large, and it knows a {@link Group} of linked attributes only by a hash.
+     * read a body that is too large. Also, attributes that are serialized together in a {@link Group} are stored under
+     * a hash of their names.
      */
     String describeLargest() {
         var sizes = new HashMap<String, Integer>();
@@ -105,8 +108,8 @@ final class Change {
         if (view.state.hasReplaced(attribute) && !Names.isBookkeeping(attribute.name)) {
             putEncoded(outdated, attribute.name, attribute.stored);
             if (view.isPrivate(attribute) && !attribute.sendsChange()) {
-                // This request read the attribute, another request then changed it under the lock, and this request has
-                // assigned the old value again. Leave the old value out of the save, or it would undo the locked
+                // This request has read the attribute, and has set it to the same value again. In between, another
+                // request has changed it under the lock. Do not save this request's value, which would undo that
                 // change.
                 return;
             }

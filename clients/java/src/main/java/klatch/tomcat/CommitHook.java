@@ -20,8 +20,8 @@ import org.apache.coyote.Response;
  */
 final class CommitHook implements ActionHook, OutputBuffer {
     /**
-     * How long the application's output is silently discarded after {@link #replaceBody}. After that time, the
-     * application's writes throw IOException, so that an endless stream stops.
+     * For how long the application's writes are silently discarded once {@link #replaceBody} has sent an error page.
+     * Later writes throw IOException, so that an application that streams endlessly stops.
      */
     private static final long DISCARD_NANOS = TimeUnit.SECONDS.toNanos(1);
 
@@ -29,8 +29,8 @@ final class CommitHook implements ActionHook, OutputBuffer {
     private final Response response;
     private final Runnable action;
     /**
-     * Reports whether Tomcat has reused the Response object for another request. The hook must then pass all calls on
-     * unchanged.
+     * Reports whether Tomcat has reused the Response object for another request. This CommitHook must then pass all
+     * calls on to Tomcat unchanged.
      */
     private final BooleanSupplier stale;
 
@@ -84,8 +84,8 @@ final class CommitHook implements ActionHook, OutputBuffer {
     }
 
     /**
-     * Sends the headers with an error page, in place of the application's body. Throwing an exception instead would
-     * also end the response, but Tomcat would then log a stack trace for every request during an outage of klatch.
+     * Sends the response's headers, and then the given error page instead of the application's output. Throwing an
+     * exception would also stop that output, but Tomcat would log a stack trace for every request while klatch is down.
      */
     void replaceBody(byte[] body) {
         replacedAt = System.nanoTime();

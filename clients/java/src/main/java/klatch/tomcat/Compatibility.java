@@ -24,8 +24,9 @@ final class Compatibility {
 
     private static final int MIN_ID_BYTES = 16;
     /**
-     * The largest sessionIdLength. The secret by which klatch finds a session is the ID in hex, followed by the hash of
-     * the application's name. With a longer ID, the secret would exceed klatch's length limit.
+     * The largest value of Tomcat's setting sessionIdLength, which is the number of random bytes in a session's secret.
+     * The secret has these bytes in hex, followed by a hash of the application's name. With more bytes, it would be
+     * longer than klatch allows.
      */
     private static final int MAX_ID_BYTES = 50;
 

@@ -63,9 +63,9 @@ final class Decoder {
     }
 
     /**
-     * Returns an attribute's value, after decoding it if necessary. Decoding runs application code, so waiting for
-     * another thread's decoding could deadlock. Instead, each thread decodes the value itself, and all use the first
-     * result.
+     * Returns an attribute's value, after decoding it if necessary. If several threads need the value at once, each
+     * decodes it, and all return the first result. Waiting for another thread could deadlock, because decoding runs
+     * application code, which may need a monitor that the waiting thread holds.
      */
     Object valueOf(Attribute attribute, State state, KlatchSession session) {
         List<Attribute> members;
@@ -93,9 +93,9 @@ final class Decoder {
             members.forEach(member -> own.put(member, values.get(member.name)));
             members.forEach(member -> session.notifyActivationListener(
                     own.get(member), HttpSessionActivationListener::sessionDidActivate));
-            // Serialize the values again at once, as the baseline against which later changes are detected. Leave out
-            // any value that is still in the stored bytes of a Group, but whose attribute has since been removed from
-            // that group.
+            // Serialize the values again at once. A save compares against these bytes to detect changes made in place.
+            // Use members, not values: a Group's stored bytes can still contain the old value of an attribute that has
+            // since been replaced or removed.
             var current = new HashMap<String, Object>();
             members.forEach(member -> current.put(member.name, own.get(member)));
             var encoder = new Encoder(manager, current);

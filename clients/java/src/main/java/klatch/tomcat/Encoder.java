@@ -30,9 +30,8 @@ final class Encoder {
     private static final int MAX_ATTEMPTS = 10;
     /**
      * A substring of the attribute names under which Spring stores the destruction callbacks of session-scoped beans.
-     * These callbacks all refer to the same bean post-processors, so a server that deserializes them gets a separate
-     * copy of the post-processors for each callback. That is harmless, so {@link #warnAboutSharedObjects} skips these
-     * attributes.
+     * {@link #warnAboutSharedObjects} skips these attributes. They all refer to the same bean post-processors, but it
+     * does no harm if each callback gets its own copy of those when it is deserialized.
      */
     static final String SPRING_CALLBACK = ".DESTRUCTION_CALLBACK.";
 
@@ -118,10 +117,11 @@ final class Encoder {
     }
 
     /**
-     * Warns if two attributes, such as cart and order, refer to one mutable object that is not an attribute itself.
-     * Other servers get two copies of that object. Serializing the two attributes together would keep it one object,
-     * but a request that changes cart would then conflict with one that changes order. Most such shared objects are
-     * constants, so the encoder accepts the copies, and only warns.
+     * Warns if two attributes, such as cart and order, refer to one mutable object that is not an attribute itself. The
+     * attributes are serialized separately, so on other servers each gets its own copy of that object.
+     *
+     * <p>Serializing them together would prevent that, but a request that changes cart would then conflict with one
+     * that changes order. That is not worth it, because most such objects are in fact never changed.
      */
     void warnAboutSharedObjects() {
         if (contents.size() < 2) {

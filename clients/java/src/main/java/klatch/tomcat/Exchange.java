@@ -76,7 +76,8 @@ final class Exchange implements AsyncListener {
         method = request.getMethod();
         path = pathOf(request);
         locksPath = manager.locks(method, path, request.getRequestURI());
-        // Unlike request.setAttribute, this calls no listeners, and the application cannot list or remove it.
+        // Set the attribute on Tomcat's low-level request. Unlike request.setAttribute, that calls no listeners, and
+        // the application cannot list or remove the attribute.
         request.getCoyoteRequest().setAttribute(SessionLock.Provider.ATTRIBUTE, blocks);
         ignored = manager.ignores(request.getDecodedRequestURI());
         cookies = new SessionCookies(manager.getContext(), request, response);
@@ -94,8 +95,9 @@ final class Exchange implements AsyncListener {
     }
 
     /**
-     * Returns the latest Klatch-Proof header that the calling thread's request has received, or null. Sent with a call,
-     * the header tells klatch what the request has read.
+     * Returns the latest Klatch-Proof header that the calling thread's request has received, or null. A node issues
+     * this header with a session. When a later call sends it back, the node knows which state of the session the
+     * request has seen.
      */
     static String currentProof() {
         return current() == null ? null : current().credentials.proof;
@@ -124,10 +126,10 @@ final class Exchange implements AsyncListener {
         } catch (RuntimeException e) {
             fail(e);
             if (locksPath && manager.lockWaiters.refusals() != refusalsBefore) {
-                // A request has just been refused because too many of Tomcat's threads are waiting for locks, so
-                // threads are scarce. After the error page, Tomcat would use this thread to read the rest of the
-                // request's body, and the visitor may never send that rest. Close the connection instead, although the
-                // browser may then miss the error page.
+                // While this request was loading, LockWaiters has refused it or another request, so Tomcat is short of
+                // threads. After the error page, Tomcat would use this thread to read the rest of the request's body,
+                // which an attacker may never send. Close the connection instead, although the browser may then miss
+                // the error page.
                 request.getCoyoteRequest().action(ActionCode.DISABLE_SWALLOW_INPUT, null);
             }
         }
@@ -163,8 +165,8 @@ final class Exchange implements AsyncListener {
         if (manager.ignoresUnreadable || manager.decoder.decodeAll(stored.view.state, stored.session)) {
             return false;
         }
-        // If a login has just replaced this request's session ID, do not end the session: a deletion by the old ID
-        // could also end the logged-in session under the new ID.
+        // If this request's cookie is from before a recent login, do not delete the session. klatch could take that for
+        // a logout, and also end the logged-in session, which has a new cookie.
         if (!stored.replaced) {
             manager.runInApplication(stored.session::expire);
         }
@@ -173,9 +175,11 @@ final class Exchange implements AsyncListener {
     }
 
     /**
-     * Saves a session that another running request has just created or given a new ID, so that this request can load
-     * the session. An application may create a session and, before responding, send an HTTP request with the new ID to
-     * its own server. On a stock Tomcat, that second request finds the session.
+     * If another running request has just created the session with this key, or changed its ID to this key, saves that
+     * request's session now. Otherwise klatch would not know the key yet, and this request would find no session.
+     *
+     * <p>This is for an application that creates a session and, before responding, sends an HTTP request with the new
+     * cookie to its own server. That works on a stock Tomcat, so it must work here.
      */
     private void saveNewId(Key key) {
         KlatchSession session = manager.cache.get(key);
@@ -188,9 +192,11 @@ final class Exchange implements AsyncListener {
     }
 
     /**
-     * Makes Tomcat's Request object look up and cache its session now. If the first lookup came from a background
-     * thread, the manager could not tell which request the lookup is for. If the Request turns out to have another
-     * session, which a background thread or a valve has created, this exchange switches to that session.
+     * Makes this exchange and Tomcat's Request object use the same session. If the Request has another session, which a
+     * background thread or a valve has created, the exchange switches to it.
+     *
+     * <p>The lookup also makes the Request cache its session. A background thread that calls getSession later then need
+     * not ask the manager, which could not tell which request that thread works for.
      */
     private void followRequest() {
         Session session = request.getSessionInternal(false);
@@ -199,7 +205,10 @@ final class Exchange implements AsyncListener {
         }
     }
 
-    /** Returns the session with the given ID, or null. The request's own session needs no further call to klatch. */
+    /**
+     * Returns the session with the given key, or null. If this request has already loaded that session, klatch is not
+     * called again.
+     */
     KlatchSession find(Key key) {
         if (ignored || failure != null) {
             return null;
@@ -207,7 +216,8 @@ final class Exchange implements AsyncListener {
         boolean requested = tried.contains(key) || key.equals(manager.keyOf(request.getRequestedSessionId()));
         try {
             if (stored == null && requested) {
-                // A valve that runs after klatch's may have set another requested ID.
+                // Normally this key has already been tried, and load does nothing. But a valve that runs after
+                // KlatchValve may have changed the request's session ID with setRequestedSessionId.
                 load(key);
             }
         } catch (KlatchException e) {
@@ -250,7 +260,8 @@ final class Exchange implements AsyncListener {
     }
 
     String method() {
-        // After a FORM login, Tomcat replays the interrupted POST within a GET, and changes the request's method.
+        // Prefer the Request's current method to the one noted at the start: after a FORM login, Tomcat turns a GET
+        // into the POST that the login had interrupted. But once this request has ended, the Request may be reused.
         return closed || isRecycled() ? method : request.getMethod();
     }
 
@@ -270,7 +281,7 @@ final class Exchange implements AsyncListener {
         failure = e instanceof KlatchException ? (KlatchException) e : new KlatchException(500, e.toString(), e);
     }
 
-    /** Reports whether the request has a session of this manager, even one that has just ended. */
+    /** Reports whether this manager has given the request a session, even if that session has ended since. */
     boolean hasHadSession() {
         return request.getSessionInternal(false) != null || stored != null;
     }
@@ -307,7 +318,7 @@ final class Exchange implements AsyncListener {
             return;
         }
         stored.saveBeforeBlock();
-        // If that save was a logout, it may have ended the session, and nothing is left to lock.
+        // If the save has logged the user out, klatch may have deleted the session. There is then nothing to lock.
         if (!stored.isEndedByRequest()) {
             StoredSession previous = stored;
             stored = previous.restart();
@@ -406,17 +417,18 @@ final class Exchange implements AsyncListener {
     }
 
     /**
-     * Fails this request if it is about to save a new session ID that was made for another request. That can happen as
-     * follows:
+     * Fails this request if it is about to save a change of the session's ID that another request has made. Otherwise
+     * an attacker could get into a logged-in session:
      *
      * <ol>
-     *   <li>Ann's login calls changeSessionId in a background thread, while an attacker's request with her old cookie
-     *       is running.
-     *   <li>The manager must guess which request the thread works for, and moves the attacker's request to the new ID.
+     *   <li>Ann's login calls changeSessionId in a background thread. Meanwhile, an attacker's request with her old
+     *       cookie is running on this server.
+     *   <li>The manager cannot tell which of the two requests that thread works for. It guesses wrong, and gives the
+     *       new ID to the attacker's request.
      * </ol>
      *
-     * <p>Tomcat updates getRequestedSessionId only in the request on which changeSessionId was called. So if this
-     * request has the new ID, but getRequestedSessionId does not return it, the guess was wrong.
+     * <p>Tomcat does know the right request, and updates getRequestedSessionId only there. So if this request has the
+     * new ID, but getRequestedSessionId does not return it, the guess was wrong.
      */
     private void checkChangeOfId() {
         State state = stored.view.state;
@@ -440,8 +452,9 @@ final class Exchange implements AsyncListener {
                 cookies.deleteVersion();
             }
             if (stored != null && credentials.deletedKey == null && credentials.proof != null) {
-                // Another request has ended the session, and the browser may have logged in again since. A session
-                // cookie in this response would overwrite the cookie from that login.
+                // Another request has ended this request's session, and the browser may have logged in again since. If
+                // this response sets a session cookie, as after changeSessionId, remove it, or it would overwrite that
+                // login's cookie.
                 cookies.withhold();
             }
         } else if (!stored.replaced) {
@@ -457,9 +470,12 @@ final class Exchange implements AsyncListener {
     }
 
     /**
-     * Asks klatch whether the session still has this ID and user, so that it is safe to set the session cookie again.
-     * After a failover, the response sets that cookie to give it this server's route (jvmRoute). If the user has logged
-     * in or out in another tab meanwhile, the response would overwrite the browser's newer cookie with the old ID.
+     * Asks klatch whether the key is still the session's current one, and the user is still the same. Returns false if
+     * the call fails.
+     *
+     * <p>After a failover, the response sets the session cookie again, with this server's jvmRoute as its suffix. That
+     * is safe only after this check. If the user has logged in or out in another tab meanwhile, the response would
+     * overwrite the browser's newer cookie with the old one.
      */
     private boolean isStillCurrent(Key key) {
         try {
@@ -575,7 +591,8 @@ final class Exchange implements AsyncListener {
 
     @Override
     public void onComplete(AsyncEvent event) throws IOException {
-        // If this thread is still inside KlatchValve, the valve calls finish, after any error page has run.
+        // If this thread is still inside KlatchValve for this request, an error page may have yet to run. Leave it to
+        // the valve to call finish afterwards.
         if (current() != this) {
             finish();
         }

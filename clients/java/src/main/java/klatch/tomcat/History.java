@@ -9,23 +9,25 @@ import klatch.common.Names;
 import klatch.common.Revision;
 
 /**
- * What one request has read and saved so far. The request's next save sends this history to klatch for validation,
- * along with the snapshot's attributes. Those attributes normally come from the {@link State} that this server's
- * requests share. A History is guarded by {@link KlatchSession#lock}.
+ * What one request has read and saved so far. The request's next save sends this along with its snapshot, so that
+ * klatch can detect conflicts. The snapshot normally comes from the {@link State} that the session's requests on this
+ * server share. A History is guarded by {@link KlatchSession#lock}.
  */
 final class History {
     final Reads reads = new Reads();
 
     /**
      * The session's version after this request's previous save, or 0 if it has not saved. klatch merges the request's
-     * next save only if the session has not changed since this version. Requests that share a {@link State} must not
-     * conflict with each other, so {@link #afterSharedSave} advances the field past their saves.
+     * next save only if the session still has this version.
+     *
+     * <p>Requests on this server that share a {@link State} also share their objects, so their saves are no conflict.
+     * After such a save, {@link #afterSharedSave} therefore sets this field to the new version.
      */
     private long saved;
     /**
-     * The snapshot that this request's saves send if another server has changed the session since the request's first
-     * save: the attributes from before that change. The field is null until {@link #beforeRefresh} sets it, and saves
-     * then send this snapshot instead of the shared {@link State#wire}.
+     * This request's private snapshot, or null while it uses the shared one, {@link State#wire}. It is set by
+     * {@link #beforeRefresh} if another server changes the session after this request has saved. It has the attributes
+     * from before that server's change, plus what this request has saved since.
      */
     private Map<String, Object> ownSnapshot;
     /** The version of the session that a save names when it sends {@link #ownSnapshot}. */
@@ -36,12 +38,11 @@ final class History {
     }
 
     /**
-     * Lets a request that has already saved keep its current snapshot. It is called just before the shared
-     * {@link State} is updated with a later save of another server.
+     * Is called just before the shared {@link State} is updated from klatch. If this request has already saved, and
+     * another server has saved since, the request keeps the attributes from before the update in {@link #ownSnapshot}.
      *
-     * <p>A request's second save may merge only if nothing at all has changed since its first, because the other server
-     * may have acted on that first save. If the second save sent the updated snapshot, klatch would find that snapshot
-     * equal to the stored session, and miss the conflict.
+     * <p>klatch must not merge a request's second save if anything has changed since its first. But if the second save
+     * sent the updated State as its snapshot, klatch would find it equal to the stored session, and miss the change.
      */
     void beforeRefresh(State state, Revision latest) {
         if (ownSnapshot == null && saved != 0 && saved != latest.number("version")) {
@@ -58,8 +59,9 @@ final class History {
     }
 
     /**
-     * Notes a save by a request that shares this one's {@link State}, so that klatch does not count that save as a
-     * conflicting change.
+     * Is called after a save by a request that shares this one's {@link State}. If that save directly follows the
+     * version in {@link #saved}, it is treated as this request's own, so that this request's next save does not
+     * conflict with it.
      */
     void afterSharedSave(Revision result) {
         if (saved != 0 && saved == result.number("previous")) {

@@ -99,7 +99,10 @@ public final class KlatchManager extends ManagerBase {
         setProcessExpiresFrequency(1);
     }
 
-    /** Returns a manager whose settings are Spring Boot's properties. It is for {@code klatch.spring}. */
+    /**
+     * Returns a manager for an application that is configured by Spring Boot's properties. This method is public only
+     * so that the package {@code klatch.spring} can call it.
+     */
     public static KlatchManager forSpringBoot() {
         return new KlatchManager("spring-boot");
     }
@@ -145,7 +148,7 @@ public final class KlatchManager extends ManagerBase {
         lockPaths = paths;
     }
 
-    /** Sets the path prefixes that are exempt from lockPaths. Their requests still have their session. */
+    /** Sets the path prefixes that are exempt from lockPaths. Their requests use the session without locking it. */
     public void setNoLockPaths(String paths) {
         noLockPaths = paths;
     }
@@ -332,11 +335,12 @@ public final class KlatchManager extends ManagerBase {
     }
 
     /**
-     * Reports whether the caller of findSession is Tomcat's connector. The connector looks sessions up to choose among
-     * several session cookies, or among the versions of a parallel deployment. It does so even for requests that match
-     * requestUriIgnorePattern, and those requests must cause no call to klatch. So findSession gives the connector only
-     * the sessions in memory. If the connector therefore chooses the wrong cookie, {@link Exchange#load} corrects the
-     * choice.
+     * Reports whether the caller of findSession is Tomcat's connector, which looks sessions up to choose among several
+     * session cookies, or among the versions of a parallel deployment.
+     *
+     * <p>findSession gives the connector only the sessions in memory. The connector also looks up the sessions of
+     * requests that match requestUriIgnorePattern, and those must cause no call to klatch. If it picks the wrong cookie
+     * as a result, {@link Exchange#load} corrects that later.
      */
     private static boolean isChoosingContext() {
         return StackWalker.getInstance().walk(frames -> frames.map(StackWalker.StackFrame::getClassName)
@@ -346,8 +350,8 @@ public final class KlatchManager extends ManagerBase {
     }
 
     /**
-     * Starts a session, which is saved with the request. It always gets a new random ID, even if Tomcat then asks to
-     * reuse the one in the browser's cookie.
+     * Creates a session with a new random ID. klatch stores it when the request saves. Tomcat goes on to call setId on
+     * the session, sometimes with the ID from the browser's cookie, but {@link KlatchSession} ignores that ID.
      */
     @Override
     public Session createEmptySession() {
@@ -369,7 +373,9 @@ public final class KlatchManager extends ManagerBase {
         return key.cookie();
     }
 
-    /** Always fails, because an ID must be random. */
+    /**
+     * Always fails. The caller must not choose a session's ID, because the manager could not be sure that it is random.
+     */
     @Override
     public void changeSessionId(Session session, String newId) {
         throw new UnsupportedOperationException("klatch chooses session IDs and routes; remove JvmRouteBinderValve");
@@ -427,7 +433,10 @@ public final class KlatchManager extends ManagerBase {
         }
     }
 
-    /** Returns the key for a cookie with any route, or null if the cookie is malformed or another application's. */
+    /**
+     * Returns the key for a session cookie's value, or null if the value is malformed or another application's. The
+     * value may end in any server's jvmRoute; the key's cookie gets this server's instead.
+     */
     Key keyOf(String cookie) {
         Matcher match = COOKIE.matcher(Objects.toString(cookie, ""));
         if (!match.matches() || !match.group(2).equals(secretSuffix)) {
@@ -439,8 +448,9 @@ public final class KlatchManager extends ManagerBase {
     }
 
     /**
-     * Returns a random key for a new session ID. A store such as Couchbase spreads sessions over its servers by ID. If
-     * the key belongs to a server that is down, the method draws another, up to {@link #MAX_DRAWS} keys in all.
+     * Returns a random key for a new session, or for a change of a session's ID. A store such as Couchbase has several
+     * database servers, and the key decides which of them holds the session. If that database server is down, the
+     * method draws another key, up to {@link #MAX_DRAWS} in all.
      */
     private Key newKey() {
         for (int draws = 1; ; draws++) {

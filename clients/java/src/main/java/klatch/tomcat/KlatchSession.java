@@ -80,7 +80,8 @@ final class KlatchSession extends StandardSession {
     }
 
     /**
-     * Returns the session's latest ID. A request that began before another one changed the ID still sees the old ID.
+     * Returns the session's latest key. This can differ from what {@link #getId} returns: a request keeps seeing its
+     * old session ID after another request has changed it.
      */
     Key key() {
         return views.state.key;
@@ -105,10 +106,11 @@ final class KlatchSession extends StandardSession {
     }
 
     /**
-     * Reports whether a running request has yet to send its headers, and so could still give the session a new ID. This
-     * server must then keep the HttpSession, even if klatch has ended the session. For example, a request that changes
-     * the password first logs its user out everywhere, which ends this session in klatch. The request then calls
-     * changeSessionId to stay logged in, and that call would fail on an ended HttpSession.
+     * Reports whether a running request could still give the session a new ID, because it has not sent its headers yet.
+     * If so, this server must not end the HttpSession, even if klatch has ended the stored session.
+     *
+     * <p>For example, a request that changes the password logs its user out everywhere, which ends this session in
+     * klatch. It then calls changeSessionId to stay logged in. That call would fail on an ended HttpSession.
      */
     boolean mayStillLogIn() {
         synchronized (lock) {
@@ -169,8 +171,8 @@ final class KlatchSession extends StandardSession {
     }
 
     /**
-     * Runs a call such as getAttribute, after loading the session again if the cache has evicted it. An application may
-     * keep an HttpSession for as long as it likes.
+     * Runs a call such as getAttribute. If the cache has evicted the session's attributes, they are loaded again first.
+     * That is needed because an application may keep an HttpSession, and use it long after the request.
      */
     private <T> T whileLoaded(Supplier<T> call) {
         synchronized (lock) {
@@ -190,7 +192,7 @@ final class KlatchSession extends StandardSession {
 
     /**
      * Updates the attributes and timestamps from a version of the session that klatch has returned. The caller must
-     * hold {@link #saving}, unless the version is the last state of an ended session.
+     * hold {@link #saving}, except if the session has ended in klatch, where no save can change it any more.
      */
     void refresh(State state, Revision revision) {
         synchronized (lock) {
@@ -214,8 +216,8 @@ final class KlatchSession extends StandardSession {
     }
 
     private void dropped(State state, Attribute attribute) {
-        // Call valueUnbound only if the object was removed from the session under its latest ID. An object that is
-        // removed under an old ID may still be in the session under the new ID.
+        // After a change of ID, requests that began earlier still use the old State. Call valueUnbound only for a
+        // removal from the latest State. An object that is removed from an old one may still be in the session.
         boolean current = state == views.state;
         if (current && attribute.isLocal() && attribute.value instanceof HttpSessionBindingListener) {
             toUnbind.add(new HttpSessionBindingEvent(getSession(), Names.unescape(attribute.name), attribute.value));
@@ -247,8 +249,9 @@ final class KlatchSession extends StandardSession {
     }
 
     /**
-     * Switches the session to a {@link State} with another ID, and files the session under that ID in the cache.
-     * Nothing happens if the session has ended, or if another request has changed the ID first.
+     * Replaces the session's {@link State} with {@code next}, which has another key, and moves the session to that key
+     * in the cache. It does nothing if the session has ended, or no longer has the key of {@code expected} because
+     * another request has changed the ID first.
      */
     void replaceState(State expected, State next) {
         if (key().equals(expected.key) && isValid) {
@@ -324,8 +327,9 @@ final class KlatchSession extends StandardSession {
         synchronized (lock) {
             Attribute attribute = views.find(name);
             if (attribute != null && attribute.decoded) {
-                // Another thread may have set the attribute since the peek above. If both threads returned the same old
-                // value, Tomcat would call its valueUnbound twice.
+                // Take the old value again, now under the monitor, because another thread may have replaced it since
+                // the peek. Tomcat calls valueUnbound on the returned value, so two threads must not return the same
+                // one.
                 old = attribute.value;
             }
             views.set(name, value, excluded);
@@ -405,8 +409,9 @@ final class KlatchSession extends StandardSession {
     }
 
     /**
-     * Returns for how long the session has certainly been idle on all servers, which takes a call to klatch. Tomcat's
-     * Manager application expires sessions by this time.
+     * Returns a lower bound for the time since the session's last request on any server. That takes a call to klatch.
+     * Tomcat's admin application (/manager) uses this method to expire idle sessions, so the result must not be too
+     * high.
      */
     @Override
     public long getIdleTimeInternal() {
@@ -505,8 +510,8 @@ final class KlatchSession extends StandardSession {
         }
         State state = visibleState();
         if (state.hasListener && !isInUse()) {
-            // No request is using the session, so this server's copy may be out of date. Reload it, because the
-            // listeners must see the session's last attributes.
+            // No request is using the session, so this server's copy may be out of date. Reload it, because listeners
+            // such as sessionDestroyed are about to run, and may read the attributes.
             klatch.cache.refresh(this);
         }
         Reply reply;
@@ -516,8 +521,8 @@ final class KlatchSession extends StandardSession {
         } finally {
             saving.unlock();
         }
-        // If klatch reports the session as gone, the session had already ended, perhaps through an earlier attempt of
-        // this very DELETE. Another server may then be calling the listeners, which endGone allows for.
+        // The session had already ended in klatch, perhaps through an earlier attempt of this very DELETE. Another
+        // server may be calling its listeners by now, so use endGone, which does not call them a second time.
         if (reply != null && reply.isGone()) {
             endGone(state, notify);
             return;
@@ -532,9 +537,9 @@ final class KlatchSession extends StandardSession {
     }
 
     /**
-     * Ends a session in this JVM after klatch has ended it. The application's listeners must run on only one server. So
-     * if the session has listeners, this server first tries to claim the session from klatch's queue of ended sessions,
-     * and calls the listeners only if the claim succeeds.
+     * Ends a session in this JVM after klatch has ended it. Its listeners must run on only one server. So if it has
+     * any, {@link Listeners#check} tries to claim the session from klatch's queue of ended sessions, and calls the
+     * listeners only if this server is the first to claim it.
      */
     synchronized void endGone(State state, boolean notify) {
         if (state.hasListener) {
@@ -548,9 +553,9 @@ final class KlatchSession extends StandardSession {
         synchronized (lock) {
             caller = views.caller();
         }
-        // Send a request's Klatch-Proof header only if that request is itself ending the session. klatch takes the
-        // header to mean that this is the request's own logout, and lets the request log in again afterwards. If an
-        // administrator ends the session, a request that merely happens to be running must not get that right.
+        // After a logout, klatch refuses a login by any request that was already using the session. The exception is
+        // the request that has logged out, which klatch recognizes by the Klatch-Proof header of the DELETE. So send a
+        // request's header only if that request is itself ending the session, and not, say, an administrator.
         boolean own = caller != null
                 && (caller.exchange == Exchange.current()
                         || (Exchange.current() == null && caller.exchange.isPendingAsync()));

@@ -44,8 +44,8 @@ final class Listeners {
     private static final long POLL_NANOS = TimeUnit.SECONDS.toNanos(3);
 
     /**
-     * For how long after a session's end only the servers that have the session in memory may claim it and call its
-     * listeners. That is enough time, because each server checks its sessions every ten seconds.
+     * How long after a session's end a server waits before it claims a session that it does not have in memory. Each
+     * server checks its own sessions every ten seconds, so a server that has the session normally claims it first.
      */
     volatile String headStart = "15s";
 
@@ -54,7 +54,8 @@ final class Listeners {
     private volatile boolean subscribed;
     private long lastPoll = System.nanoTime() - QUIET_NANOS;
     /**
-     * The index of the last session that {@link #poll} has checked for a revocation. The next poll continues after it.
+     * Where {@link #poll} has stopped in the list of cached sessions that it checks in batches, to find those that have
+     * ended before their timeout. The next poll continues after this index.
      */
     private int lastChecked;
 
@@ -69,7 +70,7 @@ final class Listeners {
                 .flatMap(Arrays::stream);
     }
 
-    /** Reports whether the application listens to all sessions. */
+    /** Reports whether the application has registered an HttpSessionListener or HttpSessionAttributeListener. */
     boolean areDeclared() {
         return declaredIn(manager.getContext())
                 .filter(listener -> !WebSockets.isCloser(listener))
@@ -78,8 +79,8 @@ final class Listeners {
     }
 
     /**
-     * Makes every {@link #poll} from now on claim ended sessions, and returns the name of the queue in which klatch
-     * collects this application's ended sessions.
+     * Notes that some session has listeners, so that from now on every {@link #poll} also claims the ended sessions
+     * that other servers have left. Returns the name of klatch's queue of this application's ended sessions.
      */
     String subscribe() {
         subscribed = true;
@@ -87,9 +88,9 @@ final class Listeners {
     }
 
     /**
-     * Reports whether it is time to ask klatch if a session has expired: the session has been idle on this server for
-     * its whole timeout, and is not yet {@linkplain #isOverdue far past it}. Only klatch knows whether another server
-     * has used the session meanwhile.
+     * Reports whether each poll should ask klatch if a session has expired. That begins when the session has been idle
+     * on this server for its whole timeout. It stops when the session is {@linkplain #isOverdue overdue}: if it has not
+     * expired by then, another server is using it, and may do so for hours.
      */
     private static boolean isDue(KlatchSession session) {
         long timeout = TimeUnit.SECONDS.toMillis(session.getMaxInactiveInterval());
@@ -97,9 +98,9 @@ final class Listeners {
     }
 
     /**
-     * Reports whether a session has been idle on this server for well over its timeout. The margin is needed because
-     * klatch may expire a session a tenth of the timeout late. An overdue session has either ended, or is in use on
-     * another server.
+     * Reports whether a session has been idle on this server for so long that it must have expired, unless another
+     * server is using it. That is later than its timeout, because klatch may expire a session a tenth of the timeout
+     * late.
      */
     static boolean isOverdue(KlatchSession session) {
         long timeout = TimeUnit.SECONDS.toMillis(session.getMaxInactiveInterval());
@@ -112,8 +113,8 @@ final class Listeners {
      */
     synchronized void poll() {
         var own = new LinkedHashSet<>(manager.cache.select(Listeners::isDue));
-        // A session can also end before its timeout, as when its user logs out everywhere. Each poll checks only the
-        // next batch of sessions for that, so that its cost does not grow with their number.
+        // Any session can also end before its timeout, as when its user logs out everywhere. Asking klatch about all of
+        // them in each poll would cost too much, so the polls go through the list one batch at a time.
         List<KlatchSession> others = manager.cache.select(
                 session -> session.views.state.hasListener || SessionCache.mustStayInMemory(session));
         for (int i = 0; i < Math.min(others.size(), ListenerQueue.MAX_IDS); i++) {
@@ -137,8 +138,8 @@ final class Listeners {
     }
 
     /**
-     * Ends a cached session in this JVM after a request has found that klatch no longer has the session. This does not
-     * wait for the next poll, so that the old session's listeners run before the request can create a new session.
+     * Ends a cached session in this JVM after a request has found that klatch no longer has it. The next poll would be
+     * too late: the old session's listeners should run before the request creates a new session.
      */
     void foundMissing(KlatchSession session, Key key) {
         // Several requests may find the session missing at once, but klatch lets only one of them claim the session and

@@ -16,8 +16,8 @@ import org.apache.tomcat.util.threads.ThreadPoolExecutor;
  */
 final class LockWaiters {
     /**
-     * The lowest limit, however few threads Tomcat has. One page may send dozens of requests, which must all get their
-     * turn.
+     * At least this many requests may wait for locks at once, however few threads Tomcat has. One page may send dozens
+     * of requests to locked paths, and none of them should be refused.
      */
     private static final int MIN_LIMIT = 64;
 

@@ -53,9 +53,9 @@ final class LockedBlocks implements SessionLock.Provider {
     }
 
     /**
-     * Runs an action that releases the session's lock: at once if no locked block is running, or else when the block
-     * ends. For example, a visitor can end an asynchronous request by disconnecting, while a block still runs in
-     * another thread. That block must keep the lock.
+     * Runs an action that releases the session's lock. If a locked block is running, the action is put off until the
+     * block ends, so that the block keeps the lock. A block can outlast its request: a visitor can end an asynchronous
+     * request by disconnecting, while the block runs in another thread.
      */
     void whenIdle(Runnable action) {
         synchronized (this) {

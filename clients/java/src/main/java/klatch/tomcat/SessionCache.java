@@ -18,9 +18,9 @@ final class SessionCache {
     /** The map of sessions that KlatchManager inherits from Tomcat's ManagerBase. Its keys are the cookies' values. */
     private final Map<String, Session> sessions;
     /**
-     * The evicted sessions, by cookie. If the application has kept a reference to such an HttpSession, the session's
-     * next request must get that same object. With a second object, the request and the code that kept the reference
-     * would not see each other's changes.
+     * Weak references to the evicted sessions, by cookie. The application may still hold such an HttpSession. The
+     * session's next request must then get that same object, or the request and the code that holds the object would
+     * not see each other's changes.
      */
     private final Map<String, WeakReference<KlatchSession>> evicted = new ConcurrentHashMap<>();
 
@@ -141,8 +141,8 @@ final class SessionCache {
         // browser has its cookie, and nothing else would remove it from the cache.
         select(session -> session.views.state.storedKey == null && Listeners.isOverdue(session))
                 .forEach(KlatchSession::evictIfUnused);
-        // If the application uses an evicted HttpSession, the session returns to the cache, and its attributes are
-        // loaded again. If that load has failed, the session is still without attributes, so evict it again.
+        // When the application uses an evicted HttpSession, the session is put back in the cache, and then loaded. If
+        // the load fails, an empty session is left in the cache. Evict those again.
         select(session -> session.unloaded && !session.views.state.hasListener).forEach(this::evict);
         evicted.values().removeIf(reference -> reference.get() == null);
     }

@@ -36,7 +36,10 @@ final class SessionCookies {
         versionName = name + ".v";
     }
 
-    /** Returns the IDs that may name the request's session. */
+    /**
+     * Returns the session IDs that the request has sent, as in its cookies or its URL. There can be several, because a
+     * browser may also send the cookie of an application at a parent path.
+     */
     List<String> requestedIds() {
         String requested = request.getRequestedSessionId();
         if (requested == null) {
@@ -50,8 +53,8 @@ final class SessionCookies {
     }
 
     /**
-     * Returns the session's version from the browser's version cookie, such as JSESSIONID.v, or 0 if there is no valid
-     * one. That is the version after the browser's last change.
+     * Returns the number in the browser's version cookie, such as JSESSIONID.v, or 0 if there is no valid cookie. The
+     * number is the version that the session had after this browser's last change.
      */
     long version() {
         return values(versionName).stream()
@@ -73,7 +76,7 @@ final class SessionCookies {
         }
     }
 
-    /** Takes the session cookie out of the response. */
+    /** Removes the session cookie's Set-Cookie header from the response, so that the browser keeps its own cookie. */
     void withhold() {
         MimeHeaders headers = response.getCoyoteResponse().getMimeHeaders();
         for (int i = headers.size() - 1; i >= 0; i--) {

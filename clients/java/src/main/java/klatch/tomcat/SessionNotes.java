@@ -27,8 +27,8 @@ public final class SessionNotes {
     }
 
     /**
-     * Returns the index, stored in the cluster, that maps other names of a user to that user. For example, an OpenID
-     * Connect logout token has only the identity provider's IDs, and the index says whose sessions to end.
+     * Returns the cluster's index from aliases to users. An alias is another name for a user. For example, an OpenID
+     * Connect logout token names the user by the identity provider's ID for her, not by her name in klatch.
      */
     public UserAliases aliases() {
         return new UserAliases(() -> manager.client);
@@ -39,7 +39,7 @@ public final class SessionNotes {
         return Exchange.currentSession();
     }
 
-    /** Returns the session if this server has it in memory, or null. */
+    /** Returns the session with the given {@linkplain #idOf hashed ID} if this server has it in memory, or null. */
     public Session cached(String id) {
         List<KlatchSession> found =
                 manager.cache.select(session -> session.key().id().equals(id));
@@ -83,8 +83,8 @@ public final class SessionNotes {
     }
 
     /**
-     * Reads the notes of the session with the given ID from klatch, without resetting its idle timeout. The result is
-     * empty if the session has ended.
+     * Reads the notes of the session with the given {@linkplain #idOf hashed ID} from klatch, without resetting the
+     * session's idle timeout. The result is empty if the session has ended.
      */
     public Map<String, String> load(String id) {
         var call = new Call("GET /v1/sessions/" + id + "?passive&consistency=latest", null);
@@ -103,8 +103,8 @@ public final class SessionNotes {
     }
 
     /**
-     * Saves a note in the session with the given ID, and waits until all nodes have the note. If the session has ended,
-     * nothing is saved.
+     * Saves a note in the session with the given {@linkplain #idOf hashed ID}, and waits until all nodes have the note.
+     * If the session has ended, nothing is saved.
      */
     public void store(String id, String name, String value) {
         var call = new Call("POST /v1/sessions/" + id + "/save?passive&confirm", null)

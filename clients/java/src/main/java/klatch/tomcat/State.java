@@ -76,9 +76,11 @@ final class State {
     }
 
     /**
-     * Returns a copy of this State for requests that must go on with their old values, because another server has
-     * changed the session or their save has lost. The given attributes move to the copy, with their objects and unsaved
-     * changes. In this State, which later requests get, those attributes go back to their stored values.
+     * Returns a copy of this State for requests that must keep seeing their current values. A request needs that if
+     * another server has changed an attribute that it has read, or if its own save has lost a conflict.
+     *
+     * @param taken the attributes that those requests have used. They move to the copy, with their objects and unsaved
+     *     changes. This State, which later requests get, is left with their stored values.
      */
     State split(Collection<Attribute> taken) {
         State fork = fork(key);
@@ -88,9 +90,9 @@ final class State {
             fork.attributes.put(attribute.name, attribute);
             Attribute rest = attribute.reverted();
             rest.writers.clear();
-            // If a background thread has removed the attribute, perhaps to log the user out, the removal must be saved
-            // soon. But the request that gets the copy may be an event stream that does not save for hours. So remove
-            // the attribute from this State too, so that the next request or the manager saves the removal.
+            // A background thread's removal may be a logout, so it must be saved soon. The removal has just moved to
+            // the fork, whose request may be an event stream that does not save for hours. So repeat the removal in
+            // this State, where the next request or the manager will save it.
             if (attribute.removedInBackground) {
                 rest.set(null, false);
                 rest.changedInBackground = true;
@@ -113,8 +115,8 @@ final class State {
     }
 
     /**
-     * Returns the version to name in a save's snapshot, or 0. {@link #wire} has all changes up to that version, and may
-     * also have later saves of this server.
+     * Returns the version that a save reports to klatch as the version of its snapshot, or 0 if none is known. The
+     * snapshot, {@link #wire}, consists of that version plus anything that this server has saved since.
      */
     long baseVersion() {
         return Math.max(version, lastRead);
@@ -130,8 +132,8 @@ final class State {
     }
 
     /**
-     * Reports whether the session's stored value of an attribute has changed since a request got the given Attribute
-     * object. For example, a page has read the cart, and a locked checkout on this server has then saved a new one.
+     * Reports whether a request's own Attribute object is out of date: its stored value differs from this State's. For
+     * example, a page still has the old cart, after a locked checkout on this server has saved a new one.
      */
     boolean hasReplaced(Attribute own) {
         return !attribute(own.name).stored.equals(own.stored);
@@ -193,9 +195,8 @@ final class State {
      * Reports whether the reply to a read is out of date, because another request on this server has read or saved a
      * newer version while the read was in flight.
      *
-     * <p>The result is false if the reply is older than a version that this server already had when the read began. A
-     * node returns so old a version only after the store was rolled back, and the reply must then replace this server's
-     * newer values.
+     * <p>A rollback of the store is the exception. It shows in a reply that is older than what this server had even
+     * before the read began. That reply must replace this server's values, so the result is false.
      *
      * @param newestBefore the result of {@link #newest} when the read began
      */
@@ -239,15 +240,16 @@ final class State {
         if (lastRead < lastSaved) { // the store was rolled back
             lastSaved = 0;
         }
-        // If a login has replaced this session ID, the next request with the old ID must learn that from klatch's
-        // reply. A 304 would not say so. Version 0 makes that request read the whole session.
+        // If a login has replaced this session ID, later requests with the old ID must find that out. klatch says so in
+        // the body of its reply, and a 304 has no body. With version 0, they send no If-None-Match, and so get the
+        // body.
         version = revision.isReplaced() ? 0 : lastRead;
         String previousUser = user;
         readMetadata(revision);
         if (!changes.isEmpty() && !previousUser.isEmpty() && !previousUser.equals(user)) {
-            // The user has logged out on another server, or has been replaced there. That server sees the values that
-            // only this JVM has, such as unserializable objects, as absent, so the logout may not have removed them.
-            // Remove them now, or the session's next user would get them.
+            // Another server has logged the user out, or has logged another user in. That server could not see the
+            // values that exist only in this JVM, such as unserializable objects, so it may have left them in the
+            // session. Remove them now, or the session's next user would get them.
             for (Attribute local : select(Attribute::isLocal)) {
                 attributes.put(local.name, new Attribute(local.name, local.stored));
                 dropped.accept(local);
@@ -286,7 +288,8 @@ final class State {
     }
 
     /**
-     * Frees what only running requests need: the entries of absent attributes, and each attribute's list of writers.
+     * Frees memory once no request uses the session. It removes the entries of absent attributes, and forgets which
+     * requests have used each attribute.
      */
     void compact() {
         attributes.values().forEach(attribute -> attribute.writers.clear());

@@ -29,9 +29,9 @@ final class StoredSession {
         VERSION,
         CONTENT,
         /**
-         * The snapshot's attributes, altered so that klatch finds a conflict, and the save loses on purpose. For
-         * example, a page has only displayed an old cart, but the cart serializes differently each time and so looks
-         * changed. The page's save must not overwrite a newer cart from another server.
+         * Like CONTENT, but with a made-up conflict in the snapshot, so that klatch does not store the save's changes.
+         * For example, a page has only displayed the cart, but the cart serializes differently each time, and so looks
+         * changed. An ordinary save would overwrite a newer cart from another server.
          */
         LOSING
     }
@@ -83,17 +83,17 @@ final class StoredSession {
      */
     private volatile long savedAtLoad;
     /**
-     * The version that was saved during this request before its latest locked block, or 0 if nothing was saved by then.
-     * A block that reloads the session gets a new StoredSession. This field carries the version over, so that the
-     * browser's version cookie gets it even if the block saves nothing.
+     * The result of {@link #savedVersion} in this request's previous StoredSession, or 0. A request gets a new
+     * StoredSession when a locked block reloads the session. The version cookie must still get the version of a save
+     * from before that block.
      */
     private volatile long savedBeforeRestart;
 
     private volatile long lastCall = System.nanoTime();
 
     /**
-     * Registers a request as a user of the session, in a new {@link View}. The exchange is null if the manager itself
-     * uses the session. The manager's calls do not reset the session's idle timeout.
+     * Opens a {@link View} of the session for a request. The exchange is null if the manager itself reads or saves the
+     * session, outside any request. In that case, the calls to klatch do not reset the session's idle timeout.
      */
     StoredSession(KlatchSession session, Exchange exchange) {
         this.session = session;
@@ -122,10 +122,9 @@ final class StoredSession {
                 : send(newRead(state.key).header("If-None-Match", etag).after(oldest));
         if (reply.isError("session-replaced")) {
             replaced = true;
-            // A login has replaced the request's session ID, and klatch does not lock a replaced ID. So the request
-            // gets no session. Reading the session without the lock would be unsafe: the request would see, say, a
-            // credit balance from before the login, and klatch would not save its debit. A visitor could thus spend
-            // that balance again and again.
+            // A login has replaced the request's session ID, and klatch does not lock a replaced ID. Give the request
+            // no session, instead of reading the session without the lock. A request with the old ID can still read a
+            // credit balance, but cannot save a debit. A visitor could thus spend that balance again and again.
             return false;
         }
         replaced = Revision.of(reply).isReplaced();
@@ -214,9 +213,8 @@ final class StoredSession {
      *   <li>The POST saves, and loses because the token has changed.
      * </ol>
      *
-     * <p>klatch serves a losing POST only if others have also changed every attribute that the POST has changed. Nobody
-     * else has changed the timestamp since step 2, so the POST gets 409. If step 3 saves the timestamp along with the
-     * token, the POST is served.
+     * <p>The POST now gets 409. klatch would serve it, and just drop its changes, only if the timestamp too had changed
+     * since step 2. That is the case if this request saves its timestamp in step 3 instead of step 1.
      */
     boolean lockWithChanges() {
         view.encode(false);
@@ -257,9 +255,9 @@ final class StoredSession {
     }
 
     /**
-     * Closes this object, and returns a new one for the same request. A locked block reloads the session, so its save
-     * must not be validated against what the request read before the block. The caller then calls {@link #lockAfter} on
-     * the result.
+     * Closes this object, and returns a new one for the same request, on which the caller must call {@link #lockAfter}.
+     * The new object has no record of what the request has read so far. A locked block needs that: it reloads the
+     * session, so the earlier reads must not cause a conflict in its save.
      */
     StoredSession restart() {
         StoredSession next;
@@ -325,8 +323,8 @@ final class StoredSession {
     }
 
     /**
-     * Discards the unsaved changes of a request that has held the lock for too long. The request still sends the lock's
-     * token with its later saves, so that klatch refuses them.
+     * Discards the unsaved changes of a request that has held the lock for too long. The request keeps the lock's token
+     * on purpose. Its later saves send that token, and klatch refuses them because the token is no longer valid.
      */
     private void loseOverdueLock() {
         discard();
@@ -406,8 +404,9 @@ final class StoredSession {
     private void saveAfterWaiting() {
         long deadline = System.nanoTime() + MAX_RETRY_NANOS;
         while (trySaveAfterWaiting(deadline) != Outcome.DONE) {
-            // The session is still locked, and this request could not take the lock because a login has replaced its
-            // session ID. Repeat the save until the session is unlocked, or the deadline passes.
+            // The lock call has failed without waiting, and the save has found the session still locked. That happens
+            // if a login has replaced this request's session ID, because klatch does not lock a replaced ID. So poll
+            // until the session is unlocked, or the deadline passes.
             LockSupport.parkNanos(RETRY_PAUSE_NANOS);
         }
         synchronized (session.lock) {
@@ -560,23 +559,23 @@ final class StoredSession {
             manager.warnings.sessionFixation();
         }
         if (oldKey != null && !oldKey.equals(state.key) && !change.previousUser.isEmpty() && state.hasListener) {
-            // This save has changed the ID of a session that had a user. If that user was replaced or revoked, klatch
-            // has ended the session with the old ID, and queued it so that some server calls sessionDestroyed. But for
-            // the application, the same HttpSession goes on under the new ID. So take the old ID off klatch's queue of
-            // ended sessions.
+            // This save has changed the ID of a logged-in session. klatch counts the old ID as an ended session if the
+            // save has also changed the user, or if the user's sessions had been revoked. It then queues the old ID, so
+            // that some server calls sessionDestroyed. But the application's HttpSession has not ended, so take the old
+            // ID off that queue.
             manager.listeners.queue.dismiss(oldKey);
         }
         return Outcome.DONE;
     }
 
     /**
-     * Reports whether a save can be {@linkplain Form#LOSING made to lose} a conflict on purpose, which keeps unwanted
-     * changes out of the stored session. That is not possible in three cases:
+     * Reports whether a save may be sent with a {@linkplain Form#LOSING made-up conflict}, to keep its changes out of
+     * the stored session. That is only for ordinary saves, which klatch may drop. The result is false in these cases:
      *
      * <ul>
-     *   <li>The request runs under the lock, or did so until it lost the lock.
-     *   <li>The session's ID is not the one in the request's cookie.
-     *   <li>The save changes the user.
+     *   <li>The request holds the lock, or has lost it. Its changes must not be dropped silently.
+     *   <li>The session is new or has a new ID, or the save changes the user. klatch may store such a save despite a
+     *       conflict.
      * </ul>
      */
     private boolean mayLose(Change change) {
@@ -721,8 +720,9 @@ final class StoredSession {
     }
 
     /**
-     * Saves what background threads have changed, except for attributes that another server has changed too. If a
-     * running request may save those changes soon, the method leaves them to that request, and does nothing.
+     * Saves what background threads have changed. If another server has changed the same attribute, that server's value
+     * stays. The method does nothing while a request uses the session, because that request will save. A stream or
+     * download may not save for hours, so it is ignored, unless {@code allObjects} is true.
      *
      * @param allObjects whether also to serialize every object in memory, to find changes made in place
      */

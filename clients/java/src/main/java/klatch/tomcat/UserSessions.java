@@ -74,8 +74,8 @@ public final class UserSessions {
     }
 
     /**
-     * Ends all of the user's sessions with one write, including the session of the calling request. To stay logged in,
-     * as after a password change, that request must call {@code changeSessionId()} afterwards.
+     * Ends all of the user's sessions, including that of the calling request. To keep the caller logged in, as after a
+     * password change, call {@code request.changeSessionId()} after this method, in the same request.
      */
     public void endAll(String user) {
         send(new Call("DELETE " + Names.sessionsPath(user) + "?confirm", null)

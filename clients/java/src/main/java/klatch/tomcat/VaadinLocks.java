@@ -10,10 +10,10 @@ import klatch.client.KlatchException;
 /**
  * Holds Vaadin's own locks on the VaadinSessions that one thread is serializing.
  *
- * <p>Vaadin marks a click as processed before running the click's listeners. Vaadin also writes responses outside its
- * lock, so one tab's request may save the session while another tab's click is running. If that save did not take
- * Vaadin's lock, it would store the mark without the click's effects. After a crash, the browser would send the click
- * again, and the next server would ignore the click as a duplicate.
+ * <p>Without these locks, one tab's request could save the session while Vaadin is handling a click in another tab.
+ * Vaadin marks a click as processed before it runs the click's listeners, so the save could store that mark without the
+ * click's effects. After a crash, the browser would send the click again, and the next server would ignore it as a
+ * duplicate.
  */
 final class VaadinLocks implements AutoCloseable {
     /** The class is given by name, because Vaadin is in the application, where klatch's class loader may not see it. */
@@ -68,11 +68,11 @@ final class VaadinLocks implements AutoCloseable {
     }
 
     /**
-     * Runs the tasks that UI.access has queued while this thread had Vaadin's lock. Vaadin runs such tasks in
-     * VaadinSession.unlock, but {@link #close} releases the lock directly: VaadinSession.unlock also changes a
-     * timestamp in the session, and that would cause a needless save. So this method calls VaadinSession.unlock only if
-     * there are tasks. The tasks run as if in a background thread, so that their changes and failures do not count as
-     * this request's.
+     * Runs the tasks that UI.access has queued while this thread had Vaadin's lock. To do so, it takes the lock again,
+     * and calls VaadinSession.unlock, which runs them. It makes that call only if there are tasks, because the call
+     * also changes a timestamp in the session, which causes another save.
+     *
+     * <p>The tasks run as if in a background thread, so that their changes and failures do not count as this request's.
      */
     private void runQueuedTasks(Object session, Lock lock) {
         Exchange exchange = Exchange.current();

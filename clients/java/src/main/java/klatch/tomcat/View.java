@@ -73,9 +73,9 @@ final class View {
      *   +--------+---------+--------+  the request releases the lock
      * }</pre>
      *
-     * In all states but NONE, the request has a lock's token, and sends it with each save. When a request takes
-     * the lock, any other open view of the session moves from HELD to LOST. Once the view or its session has ended, the
-     * state stays as it was.
+     * In all states but NONE, the request has a lock's token, and sends it with each save. If klatch grants the lock to
+     * one request while another on this server is still in HELD, that other request moves to LOST. The state is not
+     * reset when the request or the session ends.
      */
     enum LockState {
         /** The request does not have the lock. */
@@ -135,9 +135,7 @@ final class View {
     private volatile Stage stage = Stage.LOADING;
     private volatile LockState lockState = LockState.NONE;
 
-    /**
-     * Whether a save of this request has succeeded. From then on, even assigning an equal value causes another save.
-     */
+    /** Whether a save of this request has succeeded. */
     private boolean hasSaved;
     /** The {@linkplain Views#nextEncoding sequence number} of the request's latest serialization. */
     private long lastEncoding;
@@ -375,8 +373,9 @@ final class View {
      * Reports whether the manager's periodic task may save an attribute that a background thread has set during this
      * request. That is allowed if the request is a stream or download, whose own next save may be hours away.
      *
-     * <p>A login is the exception, and waits for the request's save. Only that save has the Klatch-Proof header, which
-     * tells klatch what the request has read. klatch needs the header to refuse a login that would undo a later logout.
+     * <p>A login is the exception, and waits for the request's own save. If the user has logged out since the request
+     * began, klatch must refuse the login. klatch detects that from the request's Klatch-Proof header, which the
+     * manager's save would lack.
      */
     boolean letsManagerSave(Attribute attribute) {
         return isStreaming() && (attribute.value == null || !manager.users.isIdentifiedBy(attribute.name));
@@ -407,17 +406,17 @@ final class View {
     }
 
     /**
-     * Marks the changes that the manager could not save as pending again, so that the session's next request or the
-     * manager's next attempt saves them.
+     * Is called if the manager has failed to save the changes of background threads. It flags those changes again, so
+     * that the session's next request or the manager's next attempt saves them.
      */
     void postpone() {
         used.values().forEach(attribute -> attribute.changedInBackground |= attribute.isUnsaved());
     }
 
     /**
-     * Takes the Attribute objects that are no longer in the session out of the manager's save of background changes.
-     * Either another server's value has replaced such an object, or {@link Views#detach} has moved the object to a
-     * running request's own copy of the session.
+     * Keeps the manager from saving a background thread's change to an attribute that has been replaced since. That
+     * happens if another server has changed the attribute, or if {@link Views#detach} has moved it to a running
+     * request's own copy of the session.
      */
     void forgetReplaced() {
         used.values().removeIf(attribute -> !state.contains(attribute));
@@ -521,8 +520,8 @@ final class View {
     }
 
     /**
-     * Adds the attributes that the given requests have used to this request's save, as far as {@link #letsOthersSave}
-     * allows. Returns true if at least one attribute was added.
+     * Makes this request also save the attributes that the given requests have used, except those that they
+     * {@linkplain #letsOthersSave must save themselves}. Returns true if that adds at least one attribute.
      */
     private boolean alsoSaveFor(Supplier<Stream<View>> others) {
         synchronized (session.lock) {
@@ -541,7 +540,8 @@ final class View {
      * <ul>
      *   <li>This request holds the lock.
      *   <li>This request has logged a user in or out by assigning the attribute.
-     *   <li>This request has assigned one of its {@link #privateAttributes}.
+     *   <li>This request has assigned a {@linkplain #privateAttributes private copy} of any attribute, so its changes
+     *       may be based on a value from before another request's locked change.
      * </ul>
      */
     private boolean letsOthersSave(Attribute attribute) {
@@ -598,8 +598,8 @@ final class View {
         }
         if (changed && values.keySet().stream().anyMatch(manager.users::isIdentifiedBy)) {
             // Several attributes can name the user, such as Spring Security's and Shiro's. If this save clears one of
-            // them, another may still name a user. So deserialize them all now, which lets Change.userAfter find the
-            // session's user.
+            // them, another may still name a user. Change.userAfter checks that, but can look only into deserialized
+            // attributes. So deserialize them all now.
             manager.users.names().forEach(name -> session.peek(state, name));
         }
     }
@@ -662,8 +662,8 @@ final class View {
      * <ul>
      *   <li>This request holds the lock. Only its own save has the lock's token, with which klatch checks that the lock
      *       is still held.
-     *   <li>This request has logged a user in or out by assigning the attribute. Only its own save has its Klatch-Proof
-     *       header, with which klatch checks that a login does not undo a logout.
+     *   <li>This request has logged a user in or out by assigning the attribute. klatch must refuse a login if the user
+     *       has logged out since the request began. For that, it needs this request's Klatch-Proof header.
      * </ul>
      */
     private boolean mustSaveItself(Attribute attribute) {
@@ -674,18 +674,15 @@ final class View {
         return assigned.contains(attribute.name) && manager.users.isIdentifiedBy(attribute.name);
     }
 
-    /**
-     * Reports whether there is anything to save. Until the request has saved once, assigning a value that equals the
-     * stored one does not count. But if another change causes a save, the equal value is sent too.
-     */
+    /** Reports whether a save is needed, because the session has a new ID or an attribute needs saving. */
     boolean hasChanges() {
         return state.hasNewKey() || toSave().anyMatch(this::needsSave);
     }
 
     private boolean needsSave(Attribute attribute) {
-        // After the request's first save, any assignment needs another save, even with an equal value. Removing an
-        // absent attribute does not, because JSP tags routinely remove their variables from all scopes, including the
-        // session.
+        // Assigning a value that equals the stored one normally needs no save: a request that changes nothing cannot
+        // conflict. But once the request has saved, it can conflict, so klatch must see its later assignments too.
+        // Removing an absent attribute never needs a save, because JSP tags routinely do that to their variables.
         boolean setAgain = hasSaved && attribute.value != null && assigned.contains(attribute.name);
         return (setAgain || attribute.isUnsaved()) && !attribute.encoded.equals(dropped.get(attribute));
     }
@@ -705,9 +702,9 @@ final class View {
 
     /** Returns the attributes of the next save. */
     List<Attribute> beginSave() {
-        // A request with a stolen cookie could change an object that the victim's logout also uses, and then fail on
-        // purpose. That marks the object as rejected, and a save with a rejected object fails. The logout must still
-        // succeed, so leave such objects out of its save.
+        // A rejected object may have the changes of a failed request, so a save that includes one normally fails. A
+        // logout must not fail, so leave such objects out of its save. Otherwise a thief with a copy of the cookie
+        // could block the victim's logout, by making his own requests fail.
         if (logsOut()) {
             used.values().removeIf(this::isRejected);
         }
@@ -723,9 +720,9 @@ final class View {
      * <ul>
      *   <li>This request shares an object with another request, and the other request has failed while holding the lock
      *       or changing the user. The object may still have the failed request's changes.
-     *   <li>A background thread has changed one of this request's attributes. The thread may be working for another
-     *       request, one that {@linkplain Views#detach still sees old values}. The change may thus be computed from
-     *       those old values, while klatch would validate it against this request's newer snapshot.
+     *   <li>A background thread has changed one of this request's attributes, and may have done so for another request
+     *       that {@linkplain Views#detach still sees outdated values}. If the change is based on those values, it is a
+     *       conflict. klatch would miss that conflict, because this request's snapshot is up to date.
      * </ul>
      */
     boolean mustLose() {
@@ -769,11 +766,11 @@ final class View {
     }
 
     /**
-     * Cleans up when this request ends: removes all ended requests from the {@link Attribute#writers} of the attributes
-     * that this request has used.
+     * Is called when this request ends. In each attribute that it has used, the method removes the ended requests from
+     * {@link Attribute#writers}, the list of requests that may have changed the value.
      *
-     * <p>The writers stay listed if the attribute has unsaved changes, or if this request has failed. Another request
-     * that shares the object may yet save the changes, and must then report what those writers had read.
+     * <p>The list is kept if the attribute has unsaved changes, or if this request has failed. Another request that
+     * shares the object may yet save those changes, and must then tell klatch what the listed requests had read.
      */
     void leave(boolean failed) {
         for (Attribute attribute : used.values()) {
@@ -816,8 +813,8 @@ final class View {
     }
 
     /**
-     * Forgets the assignments that needed no save, because their values equaled the stored ones. It is called when the
-     * request releases the lock. If the assignments stayed, a later save of this request would send them, and overwrite
+     * Forgets the request's unsaved assignments when it releases the lock. These have only assigned values equal to the
+     * stored ones, and so have caused no save. A later save of this request would still send them, and could overwrite
      * what the lock's next holder has changed.
      */
     void forgetAssignments() {
@@ -825,10 +822,12 @@ final class View {
     }
 
     /**
-     * Discards the unsaved changes of this request, which has failed or lost its lock, so that later requests get the
-     * stored values. Running requests that share this request's objects still see the changes, and normally save them.
-     * But changes that were made under the lock, or that set the user, must not be stored: a save that includes them
-     * {@linkplain #mustLose is made to lose}.
+     * Discards the unsaved changes of this request, which has failed or lost its lock. Later requests get the stored
+     * values.
+     *
+     * <p>A change to a Java object cannot be undone for the running requests that share the object, so they may still
+     * save it. That is accepted, unless the change was made under the lock or has set the user. In those cases, their
+     * save {@linkplain #mustLose is made to lose}.
      */
     void discard() {
         toSave().forEach(attribute -> {
@@ -847,8 +846,8 @@ final class View {
 
     /**
      * Marks an attribute as {@link Attribute#rejected}, so that no other request saves this request's changes to its
-     * value. A request that has changed the session's ID has the same Java object in a copy of the Attribute, so that
-     * copy is marked too.
+     * value. If another request has changed the session's ID, it has its own Attribute with the same Java object as the
+     * value. That Attribute is marked too.
      */
     private void reject(Attribute attribute) {
         attribute.rejected = true;

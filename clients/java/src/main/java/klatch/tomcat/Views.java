@@ -142,16 +142,19 @@ final class Views {
                 return state;
             }
             if (view.isRunning() && (view.exchange.isPendingAsync() || (isDetached(view) && !view.isStreaming()))) {
-                // This request has an older State, from before a change of ID or another server's change, and the
-                // calling thread may be working for it. Such a request must not see the newer values. So the thread
-                // gets the older State, unless the loop still finds a running request that uses the latest State.
+                // The calling thread is a background thread, and may be working for this request. The request has an
+                // older State, as after another request's login, and must not see the newer values. So choose that
+                // State, unless a later iteration finds a running request that has the latest one.
                 visible = view.state;
             }
         }
         return visible;
     }
 
-    /** Returns the requests that the calling thread may work for, with the likeliest last. */
+    /**
+     * Returns the requests on whose behalf the calling thread may be running, with the likeliest last. For a request's
+     * own thread, that is just its request. For a background thread, it is a guess.
+     */
     private List<View> callers() {
         View own = own();
         if (own != null) {
@@ -177,8 +180,10 @@ final class Views {
     }
 
     /**
-     * Records that the calling thread has read an attribute, for each request that the thread may work for. The
-     * attribute is the result of {@link #find}, and may be null.
+     * Records a read of an attribute in the calling thread's request. A background thread's request is unknown, so its
+     * read is recorded in every request that could be the one.
+     *
+     * @param attribute the result of {@link #find}, which may be null
      */
     void read(String name, Attribute attribute) {
         callers().forEach(view -> view.read(name, attribute));
@@ -190,9 +195,9 @@ final class Views {
 
     void use(Attribute attribute) {
         callers().forEach(view -> view.use(attribute));
-        // A background thread may be working for an asynchronous request that still sees the values from before a
-        // conflict (see detach), and may change the object based on those old values. List such requests as the
-        // attribute's writers. View.mustLose then finds them, and keeps an up-to-date request from saving the change.
+        // A detached request still sees outdated values. If it is asynchronous, this background thread may be working
+        // for it, and may change the attribute based on those values. Such a change must not be saved. So add these
+        // requests to the attribute's writers, where View.mustLose looks for them.
         if (own() == null) {
             open.stream()
                     .filter(view -> view.isRunning() && isDetached(view) && view.exchange.isPendingAsync())
@@ -205,15 +210,14 @@ final class Views {
         List<View> callers = callers();
         if (callers.stream().anyMatch(view -> view.holds(name, value))) {
             // The request already has this very object under this name, so ignore the assignment. Frameworks routinely
-            // assign back the objects that they have read. If that counted as a write, the save could undo another
-            // server's change to the attribute.
+            // assign back the objects that they have read. If that counted as a write, the save would send even an
+            // unchanged object, and could overwrite another server's newer value.
             return;
         }
         Attribute shared = visibleState().attribute(name);
         Attribute attribute = own() == null ? shared : own().target(shared);
-        // A string or number replaces all that earlier requests have done to the attribute, so they no longer count as
-        // its writers. After the assignment of an object they still count, because the new object might contain the
-        // previous one, with their changes.
+        // The writers are the requests whose unsaved changes the value may contain. A new string or number contains
+        // none, so clear the list. A new object may refer to the previous one, with its changes, so the list stays.
         if (Values.isPlain(value)) {
             attribute.writers.clear();
         }

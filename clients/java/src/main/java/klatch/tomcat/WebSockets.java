@@ -10,8 +10,10 @@ import org.apache.catalina.session.StandardSession;
  * Closes the authenticated WebSockets of an ended session, as the Jakarta WebSocket specification demands (7.2).
  *
  * <p>Up to 11.0.24, Tomcat closes them with a session listener. Later versions use a session attribute that is a
- * binding listener. Tomcat 9 and 10.1 have made the same change. The application's listeners run on only one server.
- * But Tomcat's own listener, of either kind, must run on every server, because a server can close only its own sockets.
+ * binding listener. Tomcat 9 and 10.1 have made the same change.
+ *
+ * <p>When a session ends, klatch calls the application's listeners on only one server. That is not enough for Tomcat's
+ * listener, because a server can close only its own sockets. So each server calls it through this class.
  */
 final class WebSockets {
     /** How often to ask klatch whether the sessions that have opened a WebSocket have ended. */
@@ -20,16 +22,17 @@ final class WebSockets {
     private static final String PACKAGE = "org.apache.tomcat.websocket.server.";
     private static final String LISTENER = PACKAGE + "WsSessionListener";
     /**
-     * The name of the session attribute with which newer Tomcats close WebSockets, which is also the name of its
-     * value's class. The value contains the session's cookie, so it must never be stored.
+     * The class of the binding listener with which newer Tomcats close WebSockets. Tomcat also uses the class name as
+     * the name of the listener's session attribute. The listener contains the value of the session's cookie, so it must
+     * never be saved in klatch.
      */
     static final String ATTRIBUTE = PACKAGE + "WsHttpSessionBindingListener";
 
     private WebSockets() {}
 
     /**
-     * Reports whether this Tomcat supports WebSockets, but has neither of the two classes with which klatch knows how
-     * to close them.
+     * Reports whether klatch cannot close this Tomcat's WebSockets, because Tomcat has neither of the two listener
+     * classes that klatch calls for that. The result is false if Tomcat has no WebSocket support.
      */
     static boolean hasUnknownCloser() {
         return exists(PACKAGE + "WsServerContainer") && !exists(LISTENER) && !exists(ATTRIBUTE);

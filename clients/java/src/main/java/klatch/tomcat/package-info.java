@@ -12,9 +12,9 @@
  *   <li>An {@code Exchange} is one request. It loads the session, and saves it before the response is committed.
  *   <li>The request's {@code View} knows which attributes it has used, and so which changes it must save. It also names
  *       the stages of a request, and the states of its lock.
- *   <li>Its {@code History} knows what it has read and saved, which klatch needs to validate its next save.
- *   <li>Its {@code StoredSession} makes the calls, through {@link klatch.client.Client}.
- *   <li>Its {@code LockedBlocks} serves {@link klatch.servlet.SessionLock}.
+ *   <li>The request's {@code History} knows what it has read and saved, which klatch needs to validate its next save.
+ *   <li>The request's {@code StoredSession} makes the calls to klatch, through {@link klatch.client.Client}.
+ *   <li>The request's {@code LockedBlocks} runs the blocks passed to {@link klatch.servlet.SessionLock}.
  *   <li>{@code Views} lists a session's running requests. If another server changes an attribute that one of them has
  *       used, that request is <em>detached</em>: it keeps the old values in a {@code State} of its own.
  *   <li>{@code Listeners} finds the sessions that have ended without {@code invalidate()}.
@@ -25,7 +25,7 @@
  *
  * <p>In the comments, "the lock" is the one in the cluster, which lock paths and locked blocks take. A session also has
  * two locks in this JVM, which are taken in this order: {@code KlatchSession.saving} is held during a save, and
- * {@code KlatchSession.lock} guards the data. No application code runs under either, not even serialization, and no call
- * waits for the cluster's lock under them. They can therefore not be part of a deadlock.
+ * {@code KlatchSession.lock} guards the data. No application code runs under either, not even serialization, and no
+ * call waits for the cluster's lock under them. They can therefore not be part of a deadlock.
  */
 package klatch.tomcat;

@@ -70,9 +70,9 @@ final class Attributes {
      * Replaces the attributes by a version from the cluster. The request's unsaved writes are discarded, except for the
      * attributes in keptWrites.
      *
-     * <p>A handler may get the cart, enter a locked block, which reloads the session, and then add to the cart object
-     * that it already has. So if no other request has changed an attribute, this method keeps the attribute's object. A
-     * kept attribute counts as read, because the handler can use the object without calling getAttribute again.
+     * <p>An object that is already deserialized is reused, unless another request has changed its attribute. That is
+     * because a handler may get the cart, enter a locked block, which calls this method, and then add to the cart that
+     * it already has. The handler needs no getAttribute for that, so each reused object counts as read.
      */
     synchronized void load(Revision revision, Set<String> keptWrites) {
         var kept = new HashMap<String, Object>();
@@ -110,9 +110,9 @@ final class Attributes {
     /** Returns an attribute's value, or null, and records the read. The value is deserialized on first use. */
     synchronized Object get(String name) throws Codec.UnreadableException {
         if (assigned.contains(name)) {
-            // The attribute is marked as written, so the caller may be Spring's setAttribute, which gets the old value
-            // before replacing it. The application has not asked for that value. So record no read, and return null
-            // instead of throwing if the value cannot be deserialized.
+            // This call may come from Spring, and not from the application: klatch's session wrapper marks an attribute
+            // as assigned, and then calls Spring's setAttribute, which gets the old value before replacing it. So
+            // record no read, and return null instead of throwing if the old value cannot be deserialized.
             return isReadable(name) ? entries.get(name).value : null;
         }
         if (!unsaved.containsKey(name)) {
@@ -146,10 +146,12 @@ final class Attributes {
     }
 
     /**
-     * Returns the value that an attribute will have in the cluster after the pending save, which has the writes that
-     * {@link #collectWrites} has found. If a handler has changed the stored object in place, and no save will write
-     * that change, the result lacks the change. An example is an Authentication that a handler sets for one call. This
-     * method does not count as a read by the application.
+     * Returns the value that an attribute will have in the cluster once the writes from {@link #collectWrites} are
+     * saved. This does not count as a read by the application.
+     *
+     * <p>The result can differ from the object that the application holds. For example, a handler may swap the
+     * Authentication in the SecurityContext for one call. Unless a save writes that change, the result still has the
+     * old Authentication.
      */
     synchronized Object peek(String name) throws Codec.UnreadableException {
         return unsaved.containsKey(name) ? entries.get(name).original : codec.decode(name, storedForm(name));
@@ -183,7 +185,10 @@ final class Attributes {
         return used;
     }
 
-    /** Marks an attribute as written. Until the next save, getting its value does not count as a read. */
+    /**
+     * Marks an attribute as written. Until the next save, getting its value does not count as a read, because that
+     * value is the request's own, or is about to be replaced.
+     */
     synchronized void assign(String name) {
         Assert.isTrue(!name.startsWith(BOOKKEEPING), "A session attribute's name must not begin with " + BOOKKEEPING);
         assigned.add(name);
@@ -258,9 +263,9 @@ final class Attributes {
     synchronized void saved(Map<String, Object> writes) {
         stored = Revision.apply(writes, stored);
         writes.forEach(unsaved::remove);
-        // Count each saved object as read, unless it is immutable. A handler that has saved a cart still holds that
-        // object, and may add to it without calling getAttribute. The request's next save then depends on the cart's
-        // value, just as if the handler had read it.
+        // Count each saved value as read, unless it is a string, boolean or number. A handler that has saved a cart
+        // still holds that object, and may add to it without calling getAttribute. The node must know that the next
+        // save builds on this cart, in case another request changes the cart in between.
         entries.forEach((name, entry) -> {
             if (writes.containsKey(name) && !Values.isPlain(entry.value)) {
                 noteRead(name);

@@ -42,8 +42,8 @@ final class Events {
     }
 
     /**
-     * Reports whether the application has a listener for ended sessions. Without such a listener, the cluster need not
-     * put ended sessions into the {@link ListenerQueue}, which saves several writes per session.
+     * Reports whether the application has a listener for ended sessions. If it has none, the cluster need not put them
+     * into the {@link ListenerQueue}. Queueing costs several writes per session.
      */
     boolean areWanted() {
         return wanted;

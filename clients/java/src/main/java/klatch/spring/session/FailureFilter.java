@@ -56,7 +56,8 @@ final class FailureFilter implements WebFilter, Ordered {
         if (visit.failure.getStatus() == 503) {
             response.getHeaders().set("Retry-After", "1");
         }
-        // Send no body: on servers other than Netty, WebFlux cannot write one after a commit has failed.
+        // Send no body. A failed save has already aborted one commit of this response. After that, WebFlux can write a
+        // body only on Netty.
         return response.setComplete();
     }
 

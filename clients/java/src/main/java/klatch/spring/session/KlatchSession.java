@@ -43,7 +43,8 @@ public final class KlatchSession implements Session {
     }
 
     /**
-     * Gives the session a new ID. The cluster keeps the old ID until the next save.
+     * Gives the session a new ID. The change reaches the cluster with the next save. Until then, the old ID still
+     * works.
      *
      * @throws IllegalStateException if {@link #getId} returns only a hash, as for a session that was found by listing a
      *     user's sessions
@@ -59,16 +60,16 @@ public final class KlatchSession implements Session {
     /**
      * Returns an attribute, or null.
      *
-     * <p>If the attribute cannot be deserialized, the result depends on where the session comes from:
+     * <p>If the attribute cannot be deserialized, the first matching rule applies:
      *
-     * <ul>
-     *   <li>The request's own session ends, and this object continues as a new, empty session. The method returns null
-     *       if the request has used no attribute yet, or if the unreadable attribute holds the user. In any other case
-     *       it throws.
-     *   <li>A session that was found by its ID outside its own request stays as it is, and the method throws.
-     *   <li>A session that has ended, or is known only by the hash of its ID, returns null. So does every session with
-     *       klatch.on-unreadable=ignore.
-     * </ul>
+     * <ol>
+     *   <li>The method returns null with klatch.on-unreadable=ignore, or if the session has ended, or if {@link #getId}
+     *       returns only a hash.
+     *   <li>If this is the current request's session, it is replaced by a new, empty one. The method returns null if
+     *       the request has used no attribute yet, or if the unreadable attribute holds the user. Otherwise it throws.
+     *   <li>For any other session, such as one that a job has loaded with findById, the method throws, and the session
+     *       stays as it is.
+     * </ol>
      *
      * @throws IllegalStateException if the attribute cannot be deserialized, as described above
      */
@@ -89,12 +90,12 @@ public final class KlatchSession implements Session {
             return;
         }
         if (stored.visit.isRequest()) {
-            // The request gets a new, empty session. It may go on with null for the attribute in two cases, in both of
-            // which the visitor just gets the login page:
+            // The attribute cannot be deserialized, so replace the session by a new, empty one. Then throw, because
+            // returning null can be dangerous: a request that has already read its user would take null for "second
+            // factor pending" to mean that the login is complete. Null is safe in two cases, because the request then
+            // sees a visitor who is not logged in:
             // - The request has used no attribute yet.
             // - The unreadable attribute is the one that holds the user, as after an upgrade of Spring Security.
-            // In any other case, null is dangerous. A request that has already read its user, and now asks for an
-            // unreadable "second factor pending", would take null to mean that the login is complete.
             boolean mayContinue = !attributes.areUsed() || sessions.users.isIdentifiedBy(Names.escape(name));
             startAfresh();
             if (mayContinue) {
@@ -106,9 +107,9 @@ public final class KlatchSession implements Session {
 
     /**
      * Reports whether an attribute that cannot be deserialized reads as absent, instead of causing an error. That is so
-     * with klatch.on-unreadable=ignore. It is also so for a session that has ended, or was found by listing a user's
-     * sessions. No visitor gets access through such a session object, and the application must still be able to inspect
-     * or end the session.
+     * with klatch.on-unreadable=ignore. It is also so if the session has ended, or was found by listing a user's
+     * sessions, because listeners and administrators must be able to inspect such a session. A missing attribute grants
+     * no access there, since no visitor's request runs with that session object.
      */
     private boolean ignoresUnreadable() {
         return sessions.codec.ignoresUnreadable || key.secret() == null || stored.ended;

@@ -7,8 +7,9 @@ import org.springframework.session.FindByIndexNameSessionRepository;
 import org.springframework.session.SessionRepository;
 
 /**
- * Spring Session's repository for servlets. It is a bean of {@link KlatchHttpSessionConfiguration}, which Spring Boot
- * applies by itself. The methods are thread-safe, and throw {@link KlatchException} if klatch does not serve a call.
+ * Spring Session's repository for servlets. {@link KlatchHttpSessionConfiguration} declares this bean, and Spring Boot
+ * imports that configuration automatically. The methods are thread-safe, and throw {@link KlatchException} if a call to
+ * the cluster fails.
  */
 public class KlatchSessionRepository implements FindByIndexNameSessionRepository<KlatchSession> {
     private final Sessions sessions;
@@ -22,7 +23,10 @@ public class KlatchSessionRepository implements FindByIndexNameSessionRepository
         return new Visit(sessions).create();
     }
 
-    /** Saves what has been assigned, attribute by attribute. It never brings back an ended session. */
+    /**
+     * Saves the attributes that this copy of the session has changed, and leaves the others as they are stored. If the
+     * session has ended meanwhile, a save does not bring it back.
+     */
     @Override
     public void save(KlatchSession session) {
         sessions.save(session, Visit.NO_STATUS);
@@ -39,8 +43,9 @@ public class KlatchSessionRepository implements FindByIndexNameSessionRepository
     }
 
     /**
-     * Ends a session of this application, whoever its user is. The argument is the session's ID, or the hash under
-     * which {@link #findByIndexNameAndIndexValue} has listed the session.
+     * Ends a session of this application. The argument is the session's ID, or the hash under which
+     * {@link #findByIndexNameAndIndexValue} has listed the session. This method does not check that the session belongs
+     * to the current user.
      */
     @Override
     public void deleteById(String id) {

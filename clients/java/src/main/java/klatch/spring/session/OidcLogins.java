@@ -13,17 +13,19 @@ import org.springframework.util.Assert;
 
 /**
  * Lets any server handle an OpenID Connect back-channel logout, in which the identity provider posts a logout token to
- * the application. The token has only the provider's IDs for the user and the login. So each login stores those IDs,
- * called {@linkplain klatch.spring.OidcAliases aliases}, in the cluster and in its session, and a token's aliases then
- * lead to that session. The methods may block.
+ * the application. The methods may block.
  *
- * <p>Spring would log a session out by sending itself a request with the session's cookie. klatch stores no cookies, so
- * this class ends the sessions itself, and Spring is given no session to log out.
+ * <p>The token has only the provider's own IDs for the user or the login. Hashes of those IDs are called
+ * {@linkplain klatch.spring.OidcAliases aliases}. Each login stores its aliases twice: in {@link UserAliases}, where a
+ * logout finds the user, and in a session attribute, by which the logout picks among that user's sessions.
+ *
+ * <p>Spring Security would end each such session by sending the application a logout request with the session's cookie.
+ * klatch stores no cookies, so this class ends the sessions itself, and Spring is told that no session matches.
  */
 final class OidcLogins {
     /**
-     * The name of the session attribute by which a logout token recognizes its session. The attribute has the identity
-     * provider's IDs for the login, as {@linkplain klatch.spring.OidcAliases hashes} separated by spaces.
+     * The name of the session attribute that has the login's {@linkplain klatch.spring.OidcAliases aliases}, separated
+     * by spaces. An OpenID Connect logout ends the sessions that have one of its token's aliases in this attribute.
      */
     private static final String ALIASES = "klatch.oidc";
     /**
@@ -43,9 +45,12 @@ final class OidcLogins {
     }
 
     /**
-     * Registers a login, so that a logout token can find its session. This method stores the login's
-     * {@linkplain klatch.spring.OidcAliases aliases}, "names", in the cluster, and throws if it cannot, which fails the
-     * login. It also sets the attributes {@link #ALIASES} and {@link #RENEWAL}, which are saved with the login.
+     * Registers a login, so that a logout token can find its session later. This method records in {@link UserAliases}
+     * that the aliases belong to the user. If that fails, it throws, which fails the login. It also sets the session
+     * attributes {@link #ALIASES} and {@link #RENEWAL}.
+     *
+     * @param names the login's {@linkplain klatch.spring.OidcAliases aliases}: hashes of the identity provider's IDs
+     *     for the user and the login
      */
     void register(Visit caller, String sessionId, String user, List<String> names) {
         Assert.state(caller != null && caller.owns(sessionId), "Only a session's own request can register its login");
@@ -55,8 +60,10 @@ final class OidcLogins {
     }
 
     /**
-     * Ends this application's sessions that a logout token refers to. "names" are the token's
-     * {@linkplain klatch.spring.OidcAliases aliases}.
+     * Ends this application's sessions that an OpenID Connect logout token refers to.
+     *
+     * @param names the token's {@linkplain klatch.spring.OidcAliases aliases}: hashes of the identity provider's ID for
+     *     the user or the login
      */
     void end(Visit caller, List<String> names) {
         for (String user : aliases.find(names)) {
@@ -71,9 +78,10 @@ final class OidcLogins {
     }
 
     /**
-     * Extends the lifetime of the {@linkplain klatch.spring.OidcAliases aliases} by which a logout token finds a
-     * session, if they could expire before the session does. A logout thus still ends a session that has been in use
-     * for days. An extension is due only about twice a day.
+     * Keeps a long-lived session within reach of an OpenID Connect logout. Such a logout finds the session's user
+     * through records in {@link UserAliases}, which expire. This method writes those records again if they could expire
+     * before the session does, or if the session's user has changed. Each write adds twelve spare hours, so most calls
+     * do nothing.
      */
     void renewIfDue(KlatchSession session, String user) {
         String names = note(session, ALIASES);
@@ -85,9 +93,9 @@ final class OidcLogins {
         }
         try {
             String renewal = renew(session, user, List.of(names.split(" ")));
-            // Save the attribute RENEWAL with a call of its own. If it were saved with the application's changes, even
-            // a request that only reads would have to save, and could lose a race. This call does not wait for the
-            // session's lock. If the session is locked, the next request tries again.
+            // Note the aliases' new expiry in the session, with a separate call. Using setAttribute would turn a
+            // request that only reads into one that saves, and can lose a race. If the session is locked, this call
+            // does not wait, and the session's next request tries again.
             String id = session.stored.key.id();
             Call save = new Call("POST /v1/sessions/" + id + "/save?passive", null)
                     .change(Map.of(), Map.of(RENEWAL, renewal));
@@ -107,8 +115,11 @@ final class OidcLogins {
     }
 
     /**
-     * Records in {@link UserAliases} that the identity provider's IDs, "names", belong to the user, for longer than the
-     * session can stay idle. It returns the new value for the attribute {@link #RENEWAL}.
+     * Writes the records by which an OpenID Connect logout finds the user. The records will outlast the session's idle
+     * timeout.
+     *
+     * @param names the {@linkplain klatch.spring.OidcAliases aliases} that must lead to the user
+     * @return the value for the attribute {@link #RENEWAL}: the records' expiry, a space, and the user's name
      */
     private String renew(KlatchSession session, String user, List<String> names) {
         return aliases.add(names, user, neededUntil(session)) + " " + user;
@@ -119,8 +130,8 @@ final class OidcLogins {
     }
 
     /**
-     * Returns the attribute {@link #ALIASES} or {@link #RENEWAL}, or "" if it is absent. That does not count as a read
-     * by the application.
+     * Returns the attribute {@link #ALIASES} or {@link #RENEWAL}, or "" if it is absent. Unlike getAttribute, this
+     * method does not add the attribute to the request's reads, which the node checks for conflicts.
      */
     private static String note(KlatchSession session, String name) {
         try {

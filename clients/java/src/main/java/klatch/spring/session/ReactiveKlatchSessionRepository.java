@@ -57,9 +57,9 @@ public class ReactiveKlatchSessionRepository
     }
 
     /**
-     * Copies sessions from a blocking repository, as {@link KlatchSessionRepository#importFrom} describes. Spring's
-     * blocking and reactive repositories for Redis use the same keys, so the blocking one can also read the sessions
-     * that a WebFlux application has stored.
+     * Copies sessions from a blocking repository, as {@link KlatchSessionRepository#importFrom} describes. The source
+     * may be a RedisSessionRepository even if WebFlux has stored the sessions, because Spring's blocking and reactive
+     * repositories use the same Redis keys.
      */
     public Mono<Integer> importFrom(SessionRepository<?> source, Collection<String> ids) {
         return workers.call(() -> new Importer(sessions, source::findById, ids).run());

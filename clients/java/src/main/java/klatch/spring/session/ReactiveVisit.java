@@ -46,8 +46,8 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
 
     private volatile boolean committed;
     /**
-     * The key that the session got in its last changeSessionId, or null. WebFlux saves the session inside
-     * changeSessionId, but {@link #save} postpones that one save, and records here that it has done so.
+     * The session's key after the last changeSessionId, or null. WebFlux calls {@link #save} from inside
+     * changeSessionId, and that call is postponed. This field lets save postpone only the first call for each new key.
      */
     private volatile Key deferredKey;
 
@@ -59,8 +59,8 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
     }
 
     /**
-     * Loads or creates the session, through a manager of Spring's. That manager also saves the session, just before the
-     * response is committed.
+     * Loads or creates the session, through a new DefaultWebSessionManager. That manager also saves the session, just
+     * before the response is committed.
      */
     Mono<WebSession> open(WebSessionIdResolver resolver) {
         var manager = new DefaultWebSessionManager();
@@ -155,9 +155,9 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
         return Mono.defer(() -> {
             if (status == NO_STATUS && own.hasChangedId && !own.key.equals(deferredKey)) {
                 deferredKey = own.key;
-                // Postpone the save, but serialize the assigned values now. Spring's own repositories do save at this
-                // point, so they do not store what the application later changes inside those objects. klatch must
-                // store the same values as they would.
+                // WebFlux is saving from inside changeSessionId. Postpone that save, but serialize the assigned values
+                // now, as Spring's own repositories would. Otherwise klatch would also store later changes inside those
+                // objects, such as an Authentication that a handler sets only temporarily.
                 own.stored.collectWrites();
                 return Mono.empty();
             }
@@ -166,8 +166,9 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
     }
 
     /**
-     * Saves a change of ID that {@link #save} has postponed, when the browser disconnects. No response will be
-     * committed, so the usual save will not run. The request may be a logout, which must not be lost.
+     * Handles a browser's disconnect, after which no commit of the response will save the session. If {@link #save} has
+     * postponed a change of the session's ID, this method saves it now. That change may be part of a logout, which must
+     * not be lost: on WebFlux, Spring Security logs out by removing the user and changing the ID.
      */
     void canceled() {
         if (deferredKey != null && status == NO_STATUS) {
@@ -240,9 +241,9 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
     }
 
     /**
-     * Delays the session cookie until the save has succeeded. Spring's manager sets the cookie before it saves. But a
-     * page's save may lose a race with a login in another tab, and the page is still served. If that page had already
-     * set its cookie, the cookie would replace the login's in the browser.
+     * Delays the session cookie until the save has succeeded. Spring's manager sets the cookie before it saves. But the
+     * save of a GET may lose a race with a login in another tab, and the response is still sent. If that response had a
+     * session cookie, it would overwrite the login's cookie in the browser.
      */
     private final class DeferredIds implements WebSessionIdResolver {
         final WebSessionIdResolver resolver;

@@ -65,8 +65,8 @@ final class Registries {
     }
 
     /**
-     * Names the registry interface for {@link IsMissing}. Spring Boot's ConditionalOnMissingBean does the same, but
-     * these classes must also work without Spring Boot.
+     * Names the interface that {@link IsMissing} looks for. Together, the two stand in for Spring Boot's
+     * ConditionalOnMissingBean, because the registries must also work without Spring Boot.
      */
     @Retention(RetentionPolicy.RUNTIME)
     @interface Provides {

@@ -65,15 +65,18 @@ final class RepositorySettings {
     }
 
     /**
-     * Stops the start if the application still sets the save mode of one of Spring's own repositories, even in an
-     * environment variable. Such an application may change objects in place without calling setAttribute, because its
-     * old save mode stored those changes. klatch's default mode would silently lose them.
+     * Fails the application's start if the given property, such as spring.session.redis.save-mode, is set. The
+     * application may rely on that save mode to store objects that it changes without calling setAttribute. Unless the
+     * value is moved to klatch.save-mode, klatch would silently lose those changes.
      */
     private void refuseStockSaveMode(String name) {
         Assert.state(text(name) == null, "Replace " + name + " with klatch.save-mode=" + text(name));
     }
 
-    /** Returns the settings that {@link BootConfiguration} has bound. Without Spring Boot, it reads the environment. */
+    /**
+     * Returns the bean that {@link BootConfiguration} declares. Without Spring Boot, there is no such bean, so this
+     * method reads the settings from the Environment.
+     */
     static RepositorySettings of(ApplicationContext application) {
         Environment environment = application.getEnvironment();
         return application
@@ -90,7 +93,7 @@ final class RepositorySettings {
         return Duration.parse("PT" + text.replaceFirst("\\d$", "$0s"));
     }
 
-    /** Returns a property under "klatch", or null if it is missing or blank. */
+    /** Returns the property "klatch." + name, or null if it is missing or blank. */
     String get(String name) {
         return text("klatch." + name);
     }

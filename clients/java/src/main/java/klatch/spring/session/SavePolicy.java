@@ -7,7 +7,10 @@ import org.springframework.session.SaveMode;
 import org.springframework.util.ClassUtils;
 import org.springframework.web.context.WebApplicationContext;
 
-/** Decides which objects a save examines for changes in place, although the application has not assigned them. */
+/**
+ * Decides whether a change in place is saved. A change in place modifies an attribute's object without a call of
+ * setAttribute, as when a handler gets the cart and adds an item to it.
+ */
 final class SavePolicy {
     private static final boolean HAS_SECURITY = ClassUtils.isPresent(
             "org.springframework.security.core.context.SecurityContext", SavePolicy.class.getClassLoader());
@@ -21,7 +24,7 @@ final class SavePolicy {
     }
 
     /**
-     * Reports whether a change in place of an attribute is saved.
+     * Reports whether a save must store changes inside this attribute's object, even without a call of setAttribute.
      *
      * @param fetched whether the application has asked for the attribute since the last save
      * @param locked whether the request has the session's lock
@@ -33,12 +36,12 @@ final class SavePolicy {
         if (fetched && (mode == SaveMode.ON_GET_ATTRIBUTE || isSessionBean(name))) {
             return true;
         }
-        // While the request has the lock, save changes in place in every mode. A handler may change the cart in a
-        // locked block, and call setAttribute only after the block. If the save waited for that setAttribute, the
-        // change would be stored after the lock was released.
+        // While the request has the lock, save changed objects without waiting for setAttribute. A handler may change
+        // the cart in a locked block, and call setAttribute only after the block. The change would then be stored after
+        // the lock was released.
         //
-        // The security context is exempt. A handler may put another Authentication into it for one call, and that
-        // temporary login must not be saved.
+        // Do not do that for the security context. A handler may put another Authentication into it, to run one method
+        // as another user, and that temporary login must not be saved.
         return locked && !isSecurityContext(name, value);
     }
 

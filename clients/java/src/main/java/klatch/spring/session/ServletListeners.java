@@ -10,9 +10,9 @@ import org.springframework.session.web.http.SessionEventHttpSessionListenerAdapt
 import org.springframework.web.context.ServletContextAware;
 
 /**
- * Passes Spring Session's events on to the application's HttpSessionListener beans. If the application has no such
- * beans, this class accepts no type of event. In that case, {@link Events} does not count this class as a listener, so
- * the cluster is spared the work of queueing ended sessions for it.
+ * Passes Spring Session's events on to the application's HttpSessionListener beans. If there are no such beans, this
+ * class reports that it supports no event type. Otherwise {@link Events} would take it for a session listener, and make
+ * the cluster queue every ended session for nothing.
  */
 final class ServletListeners implements SmartApplicationListener, ServletContextAware {
     private final SessionEventHttpSessionListenerAdapter adapter;

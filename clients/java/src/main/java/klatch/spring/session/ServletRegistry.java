@@ -31,14 +31,14 @@ final class ServletRegistry extends SpringSessionBackedSessionRegistry<KlatchSes
      * Returns the names of the attributes with which Spring marks a session as expired. The names are not public, so
      * this method lets Spring expire a sample session, and looks at what Spring has set.
      *
-     * <p>These attributes must count as {@linkplain Sessions#bookkeeping bookkeeping}, which the node never resets from
-     * an older snapshot. As an ordinary attribute, the mark could be lost:
+     * <p>klatch needs the names to declare them as {@linkplain Sessions#bookkeeping bookkeeping}. Otherwise a session
+     * could lose its mark, and escape maximumSessions:
      *
      * <ol>
      *   <li>A slow request loads the session.
      *   <li>A login elsewhere exceeds maximumSessions, and marks the session as expired.
-     *   <li>The slow request changes the session's ID. After a conflict, the node builds the session for the new ID
-     *       from that request's snapshot, which lacks the mark.
+     *   <li>The slow request changes the session's ID. If its save conflicts, the node continues from the attributes of
+     *       step 1, which lack the mark. Only bookkeeping attributes keep their latest values.
      * </ol>
      */
     private Set<String> expiryMarks() {

@@ -115,7 +115,8 @@ final class ServletVisit extends Visit
         finishing |= hasLock() && Requests.isStreamOrDownload(response);
         run(() -> own.stored.save(response.getStatus(), finishing && !turn.isLocked()));
         if (hasEnded() && !isCommitted()) {
-            // The save has ended the session. Delete the cookie, which Spring does only after invalidate().
+            // A save can end the session, as when the node cannot store a logout. Delete the cookie here, because
+            // Spring does so only after invalidate().
             expireSession(request, response);
         }
         sendVersion();
@@ -133,8 +134,8 @@ final class ServletVisit extends Visit
     }
 
     /**
-     * Sets the session cookie, unless the save has lost a race, or has ended the session. In both cases the cluster has
-     * no session with the new ID. Spring does not know that, and calls this method anyway.
+     * Sends the cookie for a new session ID. Spring calls this method after the save, even if the save has lost a race
+     * or has ended the session. The cluster then has no session with that ID, so no cookie is sent.
      */
     @Override
     public void setSessionId(HttpServletRequest current, HttpServletResponse target, String id) {
@@ -216,7 +217,7 @@ final class ServletVisit extends Visit
         }
     }
 
-    /** Listens for the end of an asynchronous request. On a locked path, the request holds the lock until it ends. */
+    /** Listens for the end of an asynchronous request, to save its last changes and release the session's lock. */
     AsyncContext follow(AsyncContext async) {
         listening = true;
         async.addListener(this);

@@ -69,9 +69,9 @@ final class ServletWrappers {
         @Override
         public void sendRedirect(String location) throws IOException {
             visit.throwIfFailed();
-            // Set the redirect's status early, because Spring's sendRedirect saves the session first, and the save
-            // tells the node the status. If a GET loses a race, the node normally lets it be served without its
-            // changes. But a GET that removes an attribute and redirects may be a logout link, and gets 409.
+            // Spring's sendRedirect saves the session before it sets the status. Set the status first, so that the save
+            // tells the node about the redirect. The node needs that if a GET removes an attribute and loses a race:
+            // with a redirect, the GET may be a logout link, and must get 409 instead of seeming to succeed.
             setStatus(SC_FOUND);
             super.sendRedirect(location);
         }
@@ -108,9 +108,9 @@ final class ServletWrappers {
     }
 
     /**
-     * The session that the application gets. Spring's setAttribute and removeAttribute get the old value first. This
-     * wrapper marks the attribute as written before it calls Spring, so that getting the old value does not count as a
-     * read by the application.
+     * The session that the application gets. Spring's setAttribute and removeAttribute get the old value first. That
+     * must not count as a read by the application, because reads can make a save lose a race. So this wrapper marks the
+     * attribute as written before it calls Spring. Getting a marked attribute does not count as a read.
      */
     static final class WriteAware implements HttpSession {
         final HttpSession delegate;

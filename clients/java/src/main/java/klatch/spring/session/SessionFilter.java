@@ -111,8 +111,9 @@ final class SessionFilter extends SessionRepositoryFilter<KlatchSession> {
     }
 
     /**
-     * The resolver of session IDs for a request that matches klatch.request-uri-ignore-pattern. It reads and sets no
-     * cookie. So if such a request starts a session, that temporary session cannot replace the browser's real one.
+     * The resolver of session IDs for a request that matches klatch.request-uri-ignore-pattern. It reads no cookie, so
+     * the request finds no session. It also sets none, so if the request starts a new session, the browser keeps the
+     * cookie of its existing one.
      */
     private static final class NoIds implements HttpSessionIdResolver {
         @Override

@@ -92,7 +92,10 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
         oidcLogins = new OidcLogins(this);
     }
 
-    /** Uses the application's SessionIdGenerator, or else UUIDs. That class exists only since Spring Session 3.2. */
+    /**
+     * Returns the source of new session IDs: the application's SessionIdGenerator bean, or else random UUIDs.
+     * SessionIdGenerator is missing before Spring Session 3.2.
+     */
     private static Supplier<String> idsOf(ApplicationContext context) {
         if (ClassUtils.isPresent("org.springframework.session.SessionIdGenerator", context.getClassLoader())) {
             SessionIdGenerator generator =
@@ -105,8 +108,8 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
     }
 
     /**
-     * Returns the key for the session ID in a cookie or header. The ID is always hashed, so someone who sends the hash
-     * from a list of sessions as his cookie finds no session.
+     * Returns the key for the session ID in a cookie or header. Lists of sessions show hashes of such IDs. If someone
+     * sends a listed hash as his cookie, this method hashes it again, so the key matches no session.
      */
     Key keyOf(String id) {
         String secret = Key.hash(application + "\0" + id);
@@ -166,9 +169,9 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
     }
 
     /**
-     * Returns a session object for a session whose ID is unknown, as when a user's sessions are listed, or a session
-     * has expired. Its getId() returns the ID's hash. Attributes that cannot be deserialized appear to be absent, so
-     * that the application can still end such a session.
+     * Returns a session object for a session that the cluster has reported, in a list of a user's sessions or as ended.
+     * The cluster has only a hash of Spring's session ID, so the object's getId() returns that hash. Attributes that
+     * cannot be deserialized appear to be absent, so that the application can still inspect and end the session.
      */
     KlatchSession listed(Revision revision) {
         String hash = revision.text("id");
@@ -240,9 +243,9 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
     }
 
     /**
-     * Returns an early phase, so that Spring calls {@link #start} before it starts the web server. That method finds
-     * out whether the application has session listeners. Even the first request needs the answer: when it creates a
-     * session, it must tell the node whether to queue that session for the listeners once the session ends.
+     * Returns an early phase, so that Spring calls {@link #start} before it starts the web server. {@link #start} finds
+     * out whether the application has session listeners, and even the first request needs the answer. A request that
+     * creates a session must tell the node whether listeners have to be notified of that session's end.
      */
     @Override
     public int getPhase() {

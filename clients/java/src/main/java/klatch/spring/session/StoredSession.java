@@ -154,7 +154,7 @@ final class StoredSession {
     }
 
     /**
-     * Gives a session that was imported with only its remaining lifetime its full timeout again; see {@link #TIMEOUT}.
+     * Restores the full idle timeout of an imported session, which was stored with a shorter one; see {@link #TIMEOUT}.
      * If the call fails, this request is still served, and the session's next request tries again.
      */
     private void restoreTimeout() {
@@ -169,8 +169,8 @@ final class StoredSession {
     }
 
     /**
-     * Stores an imported session with its remaining lifetime. It returns false if the cluster already has that session,
-     * or has just ended that session, as when the import runs twice.
+     * Stores an imported session with its remaining lifetime. It returns false if a session with this ID exists in the
+     * cluster, or has recently ended there. Both can happen when the import runs twice.
      */
     boolean importWith(Duration remaining) {
         Map<String, Object> writes = collectWrites();
@@ -250,8 +250,9 @@ final class StoredSession {
     }
 
     /**
-     * Deletes a session with an unreadable attribute. The request then continues as if its cookie had named no session.
-     * {@link Events} publishes the deletion later, when it polls the cluster for ended sessions.
+     * Deletes the stored session, because one of its attributes cannot be deserialized. The request then continues as
+     * if its cookie had named no session. The SessionDeletedEvent comes later, when {@link Events} polls the cluster
+     * for ended sessions.
      */
     private void deleteAbandoned() {
         if (!replaced) {
@@ -331,8 +332,9 @@ final class StoredSession {
     }
 
     /**
-     * Returns the writes that the node has left out of a save. If a page writes "cart" and "theme" after a locked
-     * checkout has changed "cart", the node saves only "theme".
+     * Returns the writes that have lost a conflict, in a save whose other writes the node has stored. For example, a
+     * GET reads "cart", and writes "cart" and "theme". If a locked checkout has changed "cart" meanwhile, the node
+     * stores only "theme", and this method returns the write of "cart".
      */
     private static Map<String, Object> lostWrites(Map<String, Object> writes, Reply reply) {
         if (!reply.isDropped()) {
@@ -377,8 +379,9 @@ final class StoredSession {
     /**
      * Returns the full form of the snapshot, with its attributes and the names that the request has read. A save first
      * sends only the snapshot's version, and the node asks for the full form if another request has saved meanwhile.
-     * The node normally merges Spring Session's saves attribute by attribute. It still needs the reads under
-     * session.conflict=strict, and after another request's locked save, login or rotation.
+     *
+     * <p>The node normally merges Spring Session's saves without looking at their reads. It needs the reads only under
+     * session.conflict=strict, for a login or rotation, and after another request's locked save, login or rotation.
      */
     private Snapshot snapshotWithContent(int status) {
         return withStatus(
@@ -435,9 +438,9 @@ final class StoredSession {
             return false;
         }
         if (reply.isGone() && !visit.isRequest()) {
-            // The session has ended, but it is not the calling request's own, so do not throw. For example, Ann logs
-            // in, and maximumSessions marks her older session as expired, but she has just logged out of that session.
-            // The failure to save the mark must not fail her login.
+            // Someone else's session has ended before this save. Do not throw, because that would fail the caller. For
+            // example, Ann's login exceeds maximumSessions, so Spring saves an "expired" mark in her older session. If
+            // she has just logged out of that one, her login must still succeed.
             ended = true;
             return false;
         }
@@ -457,10 +460,10 @@ final class StoredSession {
     private void continueAs(Key newKey, String newUser) {
         Key oldKey = key;
         if (oldKey != null && !oldKey.equals(newKey) && !user.isEmpty() && hasListener) {
-            // If the user has changed along with the ID, the node has ended the old session, and has put it into the
-            // ListenerQueue of ended sessions. But the application has only changed the ID, and expects no
-            // SessionDeletedEvent. So take the old session off that queue. If the user is the same, the session is not
-            // in the queue, and this call has no effect.
+            // If the user has changed along with the ID, the node has ended the old session, and has queued it for a
+            // SessionDeletedEvent. But the application has only called changeSessionId, and expects no such event. So
+            // take the old session off the queue. If the user is the same, nothing was queued, and this call has no
+            // effect.
             sessions.events.queue.dismiss(oldKey);
         }
         key = newKey;
@@ -492,8 +495,8 @@ final class StoredSession {
             }
             return "";
         } catch (Codec.UnreadableException e) {
-            // This server cannot deserialize an attribute that may hold the user, but a server with a newer version of
-            // the application might. So do not treat the save as a logout, and keep the session's user.
+            // An attribute that may hold the user cannot be deserialized, perhaps because a newer version of the
+            // application has written it. That does not mean that the user has logged out, so keep the session's user.
             return user;
         }
     }
@@ -569,8 +572,8 @@ final class StoredSession {
      * sends those writes as a dry run, in which the node checks them for conflicts, but stores nothing. The writes that
      * the node would accept stay in the request's copy of the session, and are saved at the end of the block.
      *
-     * <p>Other requests thus see the earlier writes only together with the block's. If a request sets a timestamp, and
-     * then refreshes a token in a block, nobody loads the new timestamp beside the old token.
+     * <p>Saving them now could make other requests fail. Suppose that this request has set a timestamp, and its block
+     * refreshes a token. A POST could load the new timestamp with the old token, and get 409 once the token changes.
      */
     private void reloadKeeping(Map<String, Object> writes, Revision latest) {
         Snapshot snapshot = snapshotWithContent(200).dryRun();

@@ -35,9 +35,9 @@ final class Turns {
             CompletableFuture<T> result = Mono.fromFuture(earlier, true)
                     .timeout(maxWait, overdue)
                     .then(step)
-                    // When this step and the earlier ones have ended, let the next step start, on another thread. If a
-                    // long line of waiting steps has timed out, each of them passes the turn on at once. On one thread,
-                    // those would be nested calls, and overflow the stack.
+                    // When this step and the earlier ones have ended, let the next step start. Do that on another
+                    // thread, to avoid a stack overflow: if a long line of waiting steps has timed out, each of them
+                    // only passes the turn on, and on one thread each would do so from inside its predecessor's call.
                     .doOnTerminate(() -> earlier.thenRunAsync(pass, Schedulers.parallel()::schedule))
                     .contextWrite(context)
                     .toFuture();

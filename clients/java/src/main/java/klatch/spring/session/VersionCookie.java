@@ -33,7 +33,9 @@ final class VersionCookie {
                 .orElse(0);
     }
 
-    /** Turns the Set-Cookie header of a session cookie into one for this cookie, with the same attributes. */
+    /**
+     * Turns the Set-Cookie header of a session cookie into one for this cookie, with the same path, domain and flags.
+     */
     static String header(String sessionCookie, String value) {
         return sessionCookie.replaceFirst("=[^;]*", SUFFIX + "=" + value);
     }

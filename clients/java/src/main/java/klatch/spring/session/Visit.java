@@ -23,9 +23,9 @@ class Visit {
     static final int NO_STATUS = 0;
 
     /**
-     * How many session IDs one request may look up. A request can have several session cookies of the same name: a
-     * browser sends an application at /shop also the cookie of an application at /. The limit keeps a request with many
-     * forged cookies from causing many calls.
+     * How many session IDs one request may look up. A request can have several session cookies of the same name, such
+     * as one for the path /shop and one for /. The limit keeps a request with many forged cookies from causing many
+     * calls to the cluster.
      */
     private static final int MAX_IDS = 5;
 
@@ -63,7 +63,10 @@ class Visit {
         return false;
     }
 
-    /** Adds the request's method and route to a snapshot, so that the node can name them if it reports a conflict. */
+    /**
+     * Adds the request's method and route to a snapshot, so that the node can name them if it reports a conflict. Only
+     * the subclasses have a request, so this class adds nothing.
+     */
     Snapshot describe(Snapshot snapshot) {
         return snapshot;
     }
@@ -133,7 +136,9 @@ class Visit {
 
     /**
      * Returns the session for the ID in a cookie or header, or null. Spring asks several times in one request, but each
-     * ID is looked up only once. With "exclusive", it also takes the session's lock.
+     * ID is looked up only once.
+     *
+     * @param exclusive whether to take the session's lock too, as on a locked path
      */
     final KlatchSession load(String id, boolean exclusive) {
         return call(() -> {

@@ -26,7 +26,7 @@ final class WebSockets implements ApplicationListener<SessionConnectEvent> {
     private static final int CHECK_SECONDS = 5;
 
     private final Sessions sessions;
-    /** The hash of each socket's session. */
+    /** For each socket, the {@linkplain klatch.common.Key#id hash} by which the cluster knows its HTTP session. */
     private final Map<WebSocketSession, String> sockets = new ConcurrentHashMap<>();
 
     WebSockets(Sessions sessions) {
@@ -47,9 +47,9 @@ final class WebSockets implements ApplicationListener<SessionConnectEvent> {
         try {
             sockets.keySet().removeIf(socket -> !socket.isOpen());
             List<String> hashes = List.copyOf(Set.copyOf(sockets.values()));
-            // Ask about the sessions with a claim on the ListenerQueue, whose reply lists the missing sessions under
-            // "gone". An ended session that still waits in that queue is not listed there. The claim publishes such a
-            // session's event and takes the session off the queue, so the next run of this method finds it gone.
+            // Ask the node which of these sessions have ended. The call for that, "claim", reports an ended session in
+            // one of two ways. If the session's event is still due, claim publishes it, and the next check finds the
+            // session under "gone". Otherwise the session is under "gone" at once.
             var gone = new HashSet<Object>();
             for (int i = 0; i < hashes.size(); i += ListenerQueue.MAX_IDS) {
                 List<String> batch = hashes.subList(i, Math.min(i + ListenerQueue.MAX_IDS, hashes.size()));
@@ -62,7 +62,7 @@ final class WebSockets implements ApplicationListener<SessionConnectEvent> {
         } catch (KlatchException e) {
             sessions.report(e);
         } catch (RuntimeException e) {
-            // An exception that escaped would end these checks for good, without a log entry.
+            // The executor never runs a periodic task again after it has thrown, and logs nothing.
             Sessions.log(Level.ERROR, "klatch: cannot check the sessions of WebSockets", e);
         }
     }

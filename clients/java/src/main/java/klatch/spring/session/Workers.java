@@ -54,9 +54,9 @@ final class Workers implements AutoCloseable {
     }
 
     /**
-     * Runs a step that may wait for a session's lock, such as a save. Such steps run one at a time for each session,
-     * and so occupy only one thread. A thousand requests for one locked session thus leave the other threads to other
-     * users. A step that cannot have to wait, as when its request already has the lock, runs at once.
+     * Runs a step that may wait for a session's lock, such as a save. Such steps run one at a time for each session, so
+     * even a thousand requests for one locked session occupy only one thread. A step skips that queue if its request
+     * already has the lock, or has no stored session.
      */
     <T> Mono<T> callWaiting(StoredSession session, Supplier<T> step) {
         return Mono.defer(() -> {

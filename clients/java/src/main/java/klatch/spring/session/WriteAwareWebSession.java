@@ -12,12 +12,14 @@ import reactor.core.publisher.Mono;
 
 /**
  * The session that a WebFlux application gets. Spring's {@code getAttributes().put} gets the old value before it stores
- * the new one. This wrapper marks the attribute as written before it calls Spring, so that getting the old value does
- * not count as a read by the application. {@link ServletWrappers.WriteAware} does the same on servlets.
+ * the new one, which must not count as a read by the application. So this wrapper marks the attribute as written before
+ * it calls Spring. Getting a marked attribute does not count as a read. {@link ServletWrappers.WriteAware} does the
+ * same on servlets.
  *
- * <p>The difference matters because the node rejects a write if its request has read the attribute, and a locked save
- * has changed the attribute since. A filter that only stores a timestamp must not lose in that way. {@code remove}
- * still counts as a read, because applications use the value that it returns.
+ * <p>A false read could cost the request its write. The node rejects a write if the request has read the attribute, and
+ * a locked save has changed the attribute since.
+ *
+ * <p>{@code remove} does count as a read, because applications use the value that it returns.
  */
 final class WriteAwareWebSession implements WebSession {
     private final WebSession delegate;
@@ -148,7 +150,7 @@ final class WriteAwareWebSession implements WebSession {
         }
 
         /**
-         * Returns Spring's text for the map, which has no values. AbstractMap's toString would get every value, so
+         * Uses the toString of Spring's map, which prints no values. AbstractMap's toString would get every value, so
          * merely logging the map would count as reading all attributes.
          */
         @Override
