@@ -204,7 +204,7 @@ public final class Call {
         byte[] content = body;
         long millis = TimeUnit.NANOSECONDS.toMillis(waitNanos);
         String wait = millis > 0 ? millis + "ms" : "0s";
-        if (mayWait() && path.contains("/lock")) {
+        if (mayWait() && path.split("\\?")[0].endsWith("/lock")) {
             var fields = new HashMap<>(json);
             fields.put("wait", wait);
             content = line(fields);
