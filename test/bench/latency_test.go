@@ -104,9 +104,12 @@ type latencies struct{ withoutSession, reads, writes loadgen.Recorder }
 // browse lets new visitors request pages that take pageTime, for turnTime. A write replaces one attribute.
 func (p pair) browse(b *testing.B, size sessionSize, visitors int, pageTime time.Duration, into *latencies) {
 	runners := make([]*loadgen.Runner, visitors)
-	send := func(visitor int, method, path string) error {
+	// Spring Security loads the session for any request that has its cookie, so this client keeps none.
+	withoutCookies := &loadgen.Runner{Context: b.Context(), Client: &http.Client{Transport: &http.Transport{}}}
+	defer withoutCookies.Client.CloseIdleConnections()
+	send := func(runner *loadgen.Runner, method, path string) error {
 		request := loadgen.Request{Method: method, URL: p.urls[rand.N(len(p.urls))] + path}
-		_, err := runners[visitor].Try(b.Context(), request)
+		_, err := runner.Try(b.Context(), request)
 		return err
 	}
 	for i := range runners {
@@ -115,19 +118,22 @@ func (p pair) browse(b *testing.B, size sessionSize, visitors int, pageTime time
 		client := &http.Client{Jar: jar, Transport: &http.Transport{}, Timeout: testcluster.Timeout}
 		defer client.CloseIdleConnections()
 		runners[i] = &loadgen.Runner{Context: b.Context(), Client: client}
-		check(b, send(i, http.MethodPost, fmt.Sprintf("/app?attributes=%d&size=%d", size.attributes, size.bytes)))
+		fill := fmt.Sprintf("/app?attributes=%d&size=%d", size.attributes, size.bytes)
+		check(b, send(runners[i], http.MethodPost, fill))
 	}
 	page := fmt.Sprint("/app?sleep=", pageTime.Milliseconds())
 	generate(b, loadgen.Workload{Clients: visitors, Duration: turnTime}, func(visitor, _ int) error {
+		runner := runners[visitor]
 		method, path, recorder := http.MethodGet, page, &into.reads
 		switch {
 		case rand.N(10) == 0:
+			runner = withoutCookies
 			path, recorder = "/readyz", &into.withoutSession
 		case rand.N(100) < typicalWritePercent:
 			method, recorder = http.MethodPut, &into.writes
 		}
 		began := time.Now()
-		err := send(visitor, method, path)
+		err := send(runner, method, path)
 		recorder.Add(time.Since(began), err)
 		return err
 	})
