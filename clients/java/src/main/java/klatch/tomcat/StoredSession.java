@@ -721,8 +721,9 @@ final class StoredSession {
 
     /**
      * Saves what background threads have changed. If another server has changed the same attribute, that server's value
-     * stays. The method does nothing while a request uses the session, because that request will save. A stream or
-     * download may not save for hours, so it is ignored, unless {@code allObjects} is true.
+     * stays. The method does nothing while a request uses the session, because that request will save. But a
+     * request that is streaming its response might not save for hours, so it does not hold the method up. With {@code
+     * allObjects} it still does, because the method would serialize objects that this request may be changing.
      *
      * @param allObjects whether also to serialize every object in memory, to find changes made in place
      */

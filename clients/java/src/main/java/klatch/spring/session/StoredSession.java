@@ -571,9 +571,7 @@ final class StoredSession {
      * Reloads the session for a locked block, when the request has unsaved writes from before the block. This method
      * sends those writes as a dry run, in which the node checks them for conflicts, but stores nothing. The writes that
      * the node would accept stay in the request's copy of the session, and are saved at the end of the block.
-     *
-     * <p>Saving them now could make other requests fail. Suppose that this request has set a timestamp, and its block
-     * refreshes a token. A POST could load the new timestamp with the old token, and get 409 once the token changes.
+     * So other requests see those writes only together with the block's own.
      */
     private void reloadKeeping(Map<String, Object> writes, Revision latest) {
         Snapshot snapshot = snapshotWithContent(200).dryRun();
