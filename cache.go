@@ -128,13 +128,13 @@ func (c *Cache[K, V]) GetMany(ctx context.Context, keys []K) (map[K]V, error) {
 // write and one round trip. If a node does not acknowledge, for example because it has just crashed, Invalidate waits
 // up to four seconds, until that node can no longer use its cache.
 //
+// With [CacheOptions.MaxStale], that promise covers only this node and the peers that acknowledge within a second. Any
+// other node may return the old value for MaxStale, or for three seconds if that is longer.
+//
 // Invalidate fails if the store does, or if ctx ends first. This node then still stops serving the values at once, and
 // asks its peers to do the same. They all retry in the background, and run load for these keys until one retry of their
 // own has succeeded. Other nodes may serve the old values meanwhile, if they cannot be reached. After
 // [Node.Close], an invalidation fails without any of this.
-//
-// With [CacheOptions.MaxStale], that promise covers only this node and the peers that acknowledge within a second. Any
-// other node may return the old value for MaxStale, or for three seconds if that is longer.
 //
 // Keys that differ from the given ones only in pointers, or in times held in unexported fields, are invalidated as
 // well.
