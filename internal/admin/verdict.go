@@ -59,7 +59,7 @@ var worstFirst = []string{
 	health.StoreRolledBack.Name,
 	// Requests may soon fail, or data is at risk.
 	health.DiskLow.Name, health.FilesLow.Name, health.StoreUnconfirmed.Name, health.MemberAway.Name, unranked,
-	health.StoreUnsafe.Name, health.NetworkFile.Name,
+	health.InvalidationsUnstored.Name, health.StoreUnsafe.Name, health.NetworkFile.Name,
 	// The setup needs attention.
 	health.PeerUnregistered.Name, health.PeerUnreachable.Name, health.ClocksDiffer.Name, health.SettingsDiffer.Name,
 	health.FileRefused.Name, health.UDPBlocked.Name,
