@@ -72,6 +72,7 @@ type contribSite struct {
 	manager *session.Manager
 	store   ginStore
 	router  *gin.Engine
+	method  string // of the next visits
 	handler func(*gin.Context) error
 }
 
@@ -87,8 +88,8 @@ func newContribSite(t *testing.T) *contribSite {
 		return ""
 	}
 	router.Use(store.Middleware)
-	s := &contribSite{t: t, manager: node.Sessions(), store: store, router: router}
-	router.GET("/", func(c *gin.Context) {
+	s := &contribSite{t: t, manager: node.Sessions(), store: store, router: router, method: http.MethodGet}
+	router.Any("/", func(c *gin.Context) {
 		c.Request = c.Request.WithContext(c.Request.Context()) // as middleware for tracing does
 		if err := s.handler(c); err != nil {
 			t.Errorf("handler: %v, want no error", err)
@@ -99,7 +100,7 @@ func newContribSite(t *testing.T) *contribSite {
 
 // visit runs handler in a request with cookie, which may be nil. It returns the cookie that the browser has afterwards.
 func (s *contribSite) visit(cookie *http.Cookie, handler func(*gin.Context) error) *http.Cookie {
-	request, response := httptest.NewRequest(http.MethodGet, "/", nil), httptest.NewRecorder()
+	request, response := httptest.NewRequest(s.method, "/", nil), httptest.NewRecorder()
 	if cookie != nil {
 		request.AddCookie(cookie)
 	}
@@ -177,22 +178,30 @@ func TestGinContribUserCanBeLoggedOutEverywhere(t *testing.T) {
 
 func TestGinContribLogoutIsFinal(t *testing.T) {
 	s := newContribSite(t)
-	for name, late := range map[string]func(*gin.Context) error{
-		"save":  fillCart,
-		"login": func(c *gin.Context) error { return s.store.Login(c, map[any]any{userKey: "ann"}) },
+	login := func(c *gin.Context) error { return s.store.Login(c, map[any]any{userKey: "ann"}) }
+	for _, test := range []struct {
+		name, method string
+		late         func(*gin.Context) error
+		want         error
+	}{
+		{"action's save", http.MethodPost, fillCart, session.ErrGone},
+		{"page's save", http.MethodGet, fillCart, nil}, // it is dropped
+		{"action's login", http.MethodPost, login, session.ErrGone},
+		{"page's login", http.MethodGet, login, session.ErrGone},
 	} {
+		s.method = test.method
 		ann := s.login(nil, "ann")
 		after := s.visit(ann, func(c *gin.Context) error {
 			sessions.Default(c).Get("user")
 			if got := s.visit(ann, s.store.Logout); got.MaxAge >= 0 {
 				t.Errorf("cookie after Logout = %v, want an expired one", got)
 			}
-			if err := late(c); !errors.Is(err, session.ErrGone) {
-				t.Errorf("%s after another request's logout: %v, want ErrGone", name, err)
+			if err := test.late(c); !errors.Is(err, test.want) {
+				t.Errorf("%s after another request's logout: %v, want %v", test.name, err, test.want)
 			}
 			return nil
 		})
-		s.expect("the cookie after a late "+name, after, nil, nil)
+		s.expect("the cookie after a late "+test.name, after, nil, nil)
 	}
 }
 
