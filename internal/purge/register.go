@@ -34,7 +34,7 @@ type Options struct {
 	// The peers must have called [Register.Register]. Default: each node writes all of its own purges.
 	Peers cluster.Peers
 	Node  string
-	// Problems, if set, is told while the retries of [Register.PurgeLater] fail.
+	// Problems, if set, has a problem for as long as the retries of [Register.PurgeLater] fail.
 	Problems *health.Problems
 }
 

@@ -13,8 +13,8 @@ import (
 	"klatch/internal/telemetry/health"
 )
 
-// A purge that has failed is *unstored* until a retry succeeds. It has no epoch, so nothing tells an object from before
-// the purge from a newer one. Meanwhile, no object in its scopes is alive on the nodes that know of it.
+// A purge that has failed is *unstored* until a retry succeeds. It has no epoch, so an object from before
+// the purge looks like a newer one. Meanwhile, no object in its scopes is alive on the nodes that know of it.
 //
 // The node on which the purge has failed hands it over to its peers, and they all retry. The peers may have a working
 // link to the store, or outlive that node. Only a peer that cannot be reached, until all nodes that know of the purge
@@ -36,15 +36,15 @@ var takeOverMethod = cluster.Method[writeRequest, struct{}]{Name: "purge.take-ov
 
 // failure is one failed purge, which all of its scopes in tenant.unstored point to.
 type failure struct {
-	received bool            // a peer has handed it over, so this node tells nobody
-	told     map[string]bool // the peers that have taken it over; guarded by tenant.mu
+	received bool            // a peer has handed it over, so this node does not pass it on
+	takenBy  map[string]bool // the peers that have taken it over; guarded by tenant.mu
 }
 
 // PurgeLater takes over a purge that has failed. From then on, no object in the scopes is alive on this node, until a
 // retry has stored the purge. The peers are asked to do the same. PurgeLater waits for neither, except during Close.
 func (r *Register) PurgeLater(tenant string, scopes ...string) {
 	t := r.tenant(tenant)
-	purges := r.addUnstored(t, scopes, &failure{told: map[string]bool{}})
+	purges := r.addUnstored(t, scopes, &failure{takenBy: map[string]bool{}})
 	if !r.tasks.Go(func() { r.handOver(t, purges) }) {
 		r.handOver(t, purges)
 	}
@@ -74,7 +74,7 @@ func (r *Register) addUnstored(t *tenant, scopes []string, f *failure) map[strin
 	}
 	maps.Copy(t.unstored, added)
 	if len(t.unstored) > maxUnstored {
-		added = map[string]*failure{whole: {told: map[string]bool{}}}
+		added = map[string]*failure{whole: {takenBy: map[string]bool{}}}
 		t.unstored = maps.Clone(added)
 	}
 	t.changed()
@@ -148,7 +148,7 @@ func (r *Register) handOver(t *tenant, purges map[string]*failure) {
 // handOverTo is handOver for one peer. It modifies purges.
 func (r *Register) handOverTo(peer string, t *tenant, purges map[string]*failure) {
 	t.mu.RLock()
-	maps.DeleteFunc(purges, func(_ string, f *failure) bool { return f.received || f.told[peer] })
+	maps.DeleteFunc(purges, func(_ string, f *failure) bool { return f.received || f.takenBy[peer] })
 	t.mu.RUnlock()
 
 	// Close does not cancel this, but waits for it. A short-lived program may exit right after its purge has failed.
@@ -162,7 +162,7 @@ func (r *Register) handOverTo(peer string, t *tenant, purges map[string]*failure
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, f := range purges {
-		f.told[peer] = true
+		f.takenBy[peer] = true
 	}
 }
 
