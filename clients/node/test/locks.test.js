@@ -77,6 +77,10 @@ for (const [name, steps] of Object.entries({
   "an invalid status": [({ req }) => req.session.count++, ({ res }) => res.writeHead(1).end()],
   "an end that bypasses the middleware": [({ res }) => http.ServerResponse.prototype.end.call(res)],
   "res.destroy": [({ res }) => res.destroy()],
+  "an exception in a callback after the headers": [
+    ({ res }) => res.write("a"),
+    ({ req }) => req.session.save(() => assert.fail("a bug")),
+  ],
   "a failed pipeline": [({ res }) => pipeline(new PassThrough().destroy(new Error()), res, () => {})],
   "an aborted pipe": [({ res }) => new PassThrough().pipe(res), disconnect],
   "an aborted generator": [({ res }) => pipeline(endless, res, () => {}), disconnect],

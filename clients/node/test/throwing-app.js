@@ -39,7 +39,13 @@ const operations = {
   },
   block(req, callback) {
     if (mode === "plain") return operations.save(req, callback);
-    store.withLock(req, () => spend(req)).then(() => operations.save(req, callback), req.next);
+    function onError(error) {
+      // The store cannot see an error that a route passes on itself. After the headers, the request would keep its lock
+      // for 30 seconds, which locks.test.js covers.
+      if (req.res.headersSent) req.res.destroy();
+      req.next(error);
+    }
+    store.withLock(req, () => spend(req)).then(() => operations.save(req, callback), onError);
   },
   regenerate: (req, callback) => req.session.regenerate(callback),
   destroy: (req, callback) => req.session.destroy(callback),
