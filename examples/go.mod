@@ -4,7 +4,7 @@ go 1.26.0
 
 replace klatch => ../
 
-require klatch v0.2.0
+require klatch v0.3.0
 
 require (
 	github.com/alexedwards/scs/v2 v2.9.0

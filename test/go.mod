@@ -4,7 +4,7 @@ go 1.26.0
 
 replace klatch => ../
 
-require klatch v0.2.0
+require klatch v0.3.0
 
 tool gotest.tools/gotestsum
 

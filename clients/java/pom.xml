@@ -4,7 +4,7 @@
 
   <groupId>klatch</groupId>
   <artifactId>klatch-tomcat</artifactId>
-  <version>0.2.0${changelist}</version>
+  <version>0.3.0${changelist}</version>
   <name>klatch-tomcat</name>
   <description>Keeps the HTTP sessions of Tomcat, Spring Boot and Spring Session in a klatch cluster.</description>
   <licenses>

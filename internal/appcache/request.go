@@ -128,7 +128,7 @@ type Status string
 const (
 	Hit     Status = "hit"
 	Load    Status = "load"    // the client must load the value, and then send a fill, even if the load fails
-	Pending Status = "pending" // the client must ask again
+	Pending Status = "pending" // the client must repeat the request
 )
 
 // Item is the reply to a get for one key. Only a hit has more than a status.

@@ -80,7 +80,7 @@ func (n *names) sweep() {
 	}
 }
 
-// removeTenant forgets a tenant's caches, and reports whether it had any.
+// removeTenant removes the statistics of a tenant's caches, and reports whether it had any.
 func (n *names) removeTenant(tenant string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
