@@ -19,6 +19,7 @@
     <maven.compiler.testRelease>17</maven.compiler.testRelease>
     <maven.compiler.parameters>true</maven.compiler.parameters>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
+    <caffeine.version>3.2.2</caffeine.version>
     <tomcat.version>10.1.48</tomcat.version>
     <tomcat11.version>11.0.30</tomcat11.version>
     <spring.version>6.2.12</spring.version>
@@ -55,7 +56,7 @@
     <dependency>
       <groupId>com.github.ben-manes.caffeine</groupId>
       <artifactId>caffeine</artifactId>
-      <version>3.2.2</version>
+      <version>${caffeine.version}</version>
       <exclusions>
         <exclusion>
           <groupId>*</groupId>
@@ -209,6 +210,15 @@
   <build>
     <sourceDirectory>${source.root}/main/java</sourceDirectory>
     <testSourceDirectory>${source.root}/test/java</testSourceDirectory>
+    <resources>
+      <resource>
+        <directory>src/main/resources</directory>
+      </resource>
+      <resource>
+        <directory>src/main/resources-filtered</directory>
+        <filtering>true</filtering>
+      </resource>
+    </resources>
     <plugins>
       <plugin>
         <artifactId>maven-resources-plugin</artifactId>
