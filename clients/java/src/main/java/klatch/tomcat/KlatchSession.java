@@ -7,6 +7,7 @@ import jakarta.servlet.http.HttpSessionBindingListener;
 import jakarta.servlet.http.HttpSessionEvent;
 import java.io.Serializable;
 import java.security.Principal;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -362,16 +363,19 @@ final class KlatchSession extends StandardSession {
     }
 
     private void removeLocalValues() {
-        for (Attribute attribute : select(Attribute::isLocal)) {
+        // Tomcat unbinds in the order of a hash table of the application's names, which differ from the escaped ones.
+        var local = new HashMap<String, Attribute>();
+        select(Attribute::isLocal).forEach(attribute -> local.put(Names.unescape(attribute.name), attribute));
+        local.forEach((name, attribute) -> {
             try {
-                removeAttributeInternal(Names.unescape(attribute.name), true);
+                removeAttributeInternal(name, true);
             } catch (RuntimeException e) {
                 klatch.getContext().getLogger().error("A listener failed for " + this, e);
             }
             synchronized (lock) {
                 views.state.revert(attribute); // this removal is not saved, so other servers keep their own objects
             }
-        }
+        });
     }
 
     /**
