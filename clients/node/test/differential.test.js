@@ -137,8 +137,11 @@ class Side {
   stream() {
     return this.#visit(async (req, res) => {
       await this.#run(requestOperations, req);
+      const hadValues = req.session && !isEmpty(req.session);
       await invoke(res, "write", "a");
       await this.#run(writes, req);
+      // For the same reason, a new session that is emptied now has been stored, whereas Redis would never get it.
+      if (hadValues && req.session && isEmpty(req.session)) req.session.emptied = true;
       res.end("b");
     });
   }
@@ -190,6 +193,20 @@ class Side {
   }
 }
 
+/**
+ * Difference: a loaded cookie expires with its session. In connect-redis, it keeps the date of the last save, which a
+ * later touch has made wrong, and a save of that cookie restores the earlier TTL.
+ */
+class StockStore extends RedisStore {
+  async get(id, callback) {
+    const [session, left] = await Promise.all([super.get(id), redis.client.pTTL(`sess:${id}`)]);
+    if (session?.cookie.expires) session.cookie.expires = new Date(Date.now() + left).toJSON();
+    callback(null, session);
+  }
+}
+
+const isEmpty = (session) => Object.keys(describe(session)).join() === "cookie";
+
 const hours = (milliseconds) => Math.round(milliseconds / HOUR) + 0;
 
 /** Differences: the order of the top-level properties, and the expiry date in a loaded cookie. */
@@ -214,7 +231,7 @@ test("sequences have the same results as on connect-redis", { concurrency: 10 },
   forEachSeed(t, async (t, seed) => {
     const r = new Random(`steps ${seed}`);
     const options = { plain: r.flip(), user: r.pick([undefined, (session) => session.userId]), nodes: node.url };
-    const store = new RedisStore({ client: redis.client });
+    const store = new StockStore({ client: redis.client });
     const stock = new Side(seed, await startSite(t, node, { store, plain: true }));
     const klatch = new Side(seed, await startSite(t, node, options));
     const history = [`plain: ${options.plain}`, `user: ${options.user}`, JSON.stringify(stock.seen)];
