@@ -1,0 +1,17 @@
+"use strict";
+
+// npm run lint uses this configuration from the repository's root, so that it also covers test/applications and
+// examples. The files in eslint-exempt.txt are not checked. Never add one to that list.
+
+const { readFileSync } = require("node:fs");
+const { configs } = require("@eslint/js");
+const globals = require("globals");
+
+const exempt = readFileSync(`${__dirname}/eslint-exempt.txt`, "utf8").trim().split("\n");
+
+module.exports = [
+  { ignores: [...exempt, "**/target/"] },
+  configs.recommended,
+  { languageOptions: { globals: globals.node } },
+  { files: ["clients/node/**/*.js"], languageOptions: { sourceType: "commonjs" } },
+];
