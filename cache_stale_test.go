@@ -37,7 +37,7 @@ func injectOnAllLinks(fault fake.Fault) {
 func nodesWithoutGossip(t *testing.T, count int) (all []*Node) {
 	url := newSharedStore(t)
 	for i := range count {
-		node, err := Open(Config{Store: url, Name: fmt.Sprint("n", i), Gossip: "off"})
+		node, err := Open(Config{Application: "default", Store: url, Name: fmt.Sprint("n", i), Gossip: "off"})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -25,6 +26,12 @@ import (
 
 // Config configures an embedded node. The zero value runs a standalone node that opens no ports.
 type Config struct {
+	// Application names your program, such as "shop". Programs on one store share their sessions and users only if they
+	// have the same name, so that a wiki's admin is not the shop's. It is required if Store is set, except to memory:.
+	// Otherwise it is "default", a name that also has the sessions for which nobody has named an application. Changing
+	// the name logs everyone out. Documents and caches do not depend on it.
+	Application string
+
 	// Store is the store URL. Use sqlite:PATH for programs on a single host and memory: for tests. For multiple hosts,
 	// use postgres://USER:PASSWORD@HOST/DATABASE, etcd://HOST or couchbase://USER:PASSWORD@HOST/BUCKET, and import the
 	// driver, such as klatch/store/postgres. Programs with the same such URL form a cluster without further
@@ -138,8 +145,27 @@ func nodeConfig(c *Config) (config.Config, error) {
 		cfg.HTTP = ""
 		cfg.Admin = ""
 		cfg.DrainGrace = 0
-		return slices.Concat(assignCluster(cfg, c), assignSessions(&cfg.Session, c), assignCookie(&cfg.Cookie, c))
+		return slices.Concat(
+			assignApplication(cfg, c), assignCluster(cfg, c), assignSessions(&cfg.Session, c),
+			assignCookie(&cfg.Cookie, c),
+		)
 	}, c.Settings)
+}
+
+func assignApplication(cfg *config.Config, c *Config) (problems []error) {
+	store := cmp.Or(c.Settings["store.url"], c.Store)
+	var err error
+	switch {
+	case c.Application != "":
+		cfg.SessionsOf, err = sessiondb.NewApplication(c.Application)
+	case store != "" && !strings.HasPrefix(store, "memory:"):
+		err = errors.New(`name your program, such as "shop", or other programs on its store would accept its logins. ` +
+			`The name "default" keeps the sessions of a program that has had none`)
+	}
+	if err != nil {
+		problems = append(problems, fmt.Errorf("Application: %w", err)) //nolint:staticcheck // a field's name
+	}
+	return problems
 }
 
 func assignCluster(cfg *config.Config, c *Config) (problems []error) {

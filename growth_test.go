@@ -3,6 +3,7 @@
 package klatch_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -259,6 +260,7 @@ func newFixture(t *testing.T, size, records int) *fixture {
 
 func open(t testing.TB, config klatch.Config) *klatch.Node {
 	t.Helper()
+	config.Application = cmp.Or(config.Application, "default")
 	node, err := klatch.Open(config)
 	if err != nil {
 		t.Fatal(err)

@@ -2,6 +2,7 @@ package klatch
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -22,6 +23,7 @@ import (
 
 func open(t testing.TB, config Config) *Node {
 	t.Helper()
+	config.Application = cmp.Or(config.Application, "default")
 	node, err := Open(config)
 	if err != nil {
 		t.Fatal(err)
@@ -199,7 +201,7 @@ func TestConfigAppliesSettings(t *testing.T) {
 func TestConfigLoggerReceivesLogs(t *testing.T) {
 	var text bytes.Buffer
 	store := "sqlite:" + filepath.Join(t.TempDir(), "k.db")
-	node, err := Open(Config{Store: store, Logger: slog.New(slog.NewTextHandler(&text, nil))})
+	node, err := Open(Config{Application: "default", Store: store, Logger: slog.New(slog.NewTextHandler(&text, nil))})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -31,6 +31,7 @@ func Open(t testing.TB, config ...klatch.Config) *klatch.Node {
 	if len(config) == 1 {
 		c = config[0]
 	}
+	c.Application = cmp.Or(c.Application, "default")
 	c.Store = cmp.Or(c.Store, "memory:")
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})))
 	// The requests of httptest come from a remote address without TLS, about which the node would warn.

@@ -148,12 +148,16 @@ type Event struct {
 	User              string // the session's user, if any
 	// URLs are the paths of the responses that contain the changed data. The caching proxies have already purged them.
 	URLs []string
+
+	Application string // the session's application, if it has one
 }
 
 // Urgent implements [Notification].
 func (e Event) Urgent() bool { return e.Dead() || e.Key.Kind == KindPage }
 
-func (Event) kind() (number, fields int) { return 6, 7 }
+func (Event) kind() (number, fields int) { return 6, 8 }
+
+func (Event) appended() int { return 1 }
 
 func (e Event) wire(c *Codec) Notification {
 	c.Uint(&e.Number)
@@ -163,6 +167,9 @@ func (e Event) wire(c *Codec) Notification {
 	c.Version(&e.Previous)
 	c.String(&e.User)
 	c.strings(&e.URLs)
+	if !c.decoding || c.Appended(e.appended()) {
+		c.String(&e.Application)
+	}
 	return result[Notification](c, e)
 }
 

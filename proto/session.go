@@ -5,11 +5,12 @@ import "time"
 const (
 	sessionSchema   = 2
 	sessionFields   = 29
-	sessionAppended = 1
+	sessionAppended = 5
 	leaseFields     = 5
 	endFields       = 4
 	graceFields     = 4
 	noticeFields    = 4
+	repeatFields    = 2
 )
 
 // Lease is a lock on a session: until it expires, only its holder may change the session's attributes. A Lease is
@@ -50,6 +51,13 @@ type Notice struct {
 	User    string  // the session's user
 	Queued  Version // when the tombstone was written
 	Claimed Version // when a consumer last claimed it, or 0
+}
+
+// Repeat marks the old ID of a guest's login that may be repeated, as by a double click, although the application does
+// not know that the ID has changed. Like a [Lease], it is immutable.
+type Repeat struct {
+	Shown  []string // the attributes that later requests with the old ID still see: its CSRF tokens
+	Issued Version  // the first version of the login's session
 }
 
 // Session is a session record. Decoded records are shared between requests, so modify only a [Session.Clone].
@@ -97,6 +105,14 @@ type Session struct {
 	// LockedChange is the version of the last save under a lock that has changed an attribute, or 0. An older snapshot
 	// may not overwrite the session. Nodes of 0.2.0 preserve this field, but neither set nor respect it.
 	LockedChange Version
+
+	// Application names the application whose session this is. It is empty if the session's creator has named none.
+	Application string
+	// RememberToken is the ID of the token that logs this session's device in again, if there is one.
+	RememberToken string
+	// IsToken marks the record of such a token. It has a user and a timeout like a session, but no attributes.
+	IsToken bool
+	Repeat  *Repeat // nil unless End is set
 
 	newer *NewerElements
 }
@@ -185,8 +201,17 @@ func (s *Session) wire(c *Codec) {
 		c.Version(&s.Notice.Claimed)
 	}
 	c.Uint(&s.DeletedBy)
-	if c.Appended(sessionAppended) {
+	if c.Appended(1) {
 		c.Version(&s.LockedChange)
+	}
+	if c.Appended(4) {
+		c.String(&s.Application)
+		c.String(&s.RememberToken)
+		c.Bool(&s.IsToken)
+		if optional(c, &s.Repeat, repeatFields) {
+			c.strings(&s.Repeat.Shown)
+			c.Version(&s.Repeat.Issued)
+		}
 	}
 	c.Newer(&s.newer)
 }

@@ -7,6 +7,10 @@ type tagged[I any] interface {
 	wire(c *Codec) I            // codes the fields of a copy of the receiver, and passes that copy to result
 }
 
+// extended is a tagged type whose last fields older nodes do not send. Its wire method asks [Codec.Appended] for them
+// when it decodes.
+type extended interface{ appended() (fields int) }
+
 // result returns a decoded value as the interface I. An encoder gets nil instead, which saves an allocation.
 func result[I, T any](c *Codec, value T) (decoded I) {
 	if c.decoding {
@@ -29,12 +33,18 @@ func decodeTagged[I tagged[I]](c *Codec, types []I) (value I, number uint64, unr
 	c.Uint(&number)
 	for _, t := range types {
 		if own, fields := t.kind(); uint64(own) == number {
-			value = t.wire(c)
-			known := 1 + fields
-			if elements < known {
-				c.corrupt("%d elements, at least %d expected", elements, known)
+			required := 1 + fields
+			if e, ok := any(t).(extended); ok {
+				required -= e.appended()
 			}
-			c.trailing(elements - known)
+			outer := c.extra
+			c.extra = elements - required
+			value = t.wire(c)
+			if elements < required {
+				c.corrupt("%d elements, at least %d expected", elements, required)
+			}
+			c.trailing(c.extra)
+			c.extra = outer
 			return value, number, 0
 		}
 	}

@@ -1,6 +1,7 @@
 package server_test
 
 import (
+	"cmp"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -13,6 +14,7 @@ import (
 
 func open(t testing.TB, config klatch.Config) *klatch.Node {
 	t.Helper()
+	config.Application = cmp.Or(config.Application, "default")
 	node, err := klatch.Open(config)
 	if err != nil {
 		t.Fatal(err)

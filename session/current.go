@@ -137,7 +137,7 @@ func (cur *Current) Login(ctx context.Context, user string) error {
 	if err := c.edit(func(*sessiondb.Session) {}); err != nil {
 		return err
 	}
-	if err := c.rotate(sessiondb.Login{User: user}); err != nil {
+	if err := c.rotate(sessiondb.Login{User: user, Automatic: true}); err != nil {
 		return err
 	}
 	return c.Save(ctx)
@@ -229,6 +229,9 @@ func (c *requestState) saveNow(ctx context.Context, release bool) error {
 		return ErrLate
 	}
 	err := c.save(ctx, sessiondb.Request{Response: c.response(0), Release: release})
+	if sessiondb.ResponseStands(err) { // the request has a cookie from before a login, and so no session to save
+		err = nil
+	}
 	if release {
 		c.unlock()
 	}

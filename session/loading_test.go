@@ -49,6 +49,7 @@ func onSite(t *testing.T, config klatch.Config, test func(*testing.T, site)) {
 	synctest.Test(t, func(t *testing.T) {
 		faulty.store = fake.NewStore(memory.New(memory.Options{}))
 		config.Store = "faulty:"
+		config.Application = "default"
 		config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
 		node, err := klatch.Open(config)
 		if err != nil {
@@ -229,7 +230,8 @@ func TestStartDuringOutageServesUnusedSessions(t *testing.T) {
 		faulty.store = fake.NewStore(memory.New(memory.Options{}))
 		faulty.store.Inject(fake.Get|fake.Put|fake.Delete|fake.Transact, fake.Fail(store.ErrUnavailable))
 		node, err := klatch.Open(klatch.Config{
-			Store: "faulty:", Logger: slog.New(slog.DiscardHandler),
+			Application: "default",
+			Store:       "faulty:", Logger: slog.New(slog.DiscardHandler),
 			OnError: func(w http.ResponseWriter, _ *http.Request, _ error) { _, _ = io.WriteString(w, "sorry") },
 		})
 		if err != nil {

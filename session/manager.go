@@ -183,7 +183,10 @@ func (m *Manager) Devices(ctx context.Context, user string) ([]Device, error) {
 	listed, err := db.Users().Devices(ctx, user)
 	devices := make([]Device, len(listed))
 	for i, device := range listed {
-		devices[i] = Device(device)
+		devices[i] = Device{
+			ID: device.ID, Label: device.Label, LoggedIn: device.LoggedIn, LastAccess: device.LastAccess,
+			Route: device.Route,
+		}
 	}
 	return devices, err
 }

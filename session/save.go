@@ -173,7 +173,7 @@ func (c *requestState) commit(ctx context.Context, s *sessiondb.Session, req ses
 		// This save creates a session, and not because the handler has logged out. The request's cookie may have led to
 		// no session only because a login in another tab has just replaced it. The save must then fail, because the new
 		// session's cookie would overwrite the login's cookie in the browser.
-		if err := c.db.CheckNotReplaced(ctx, s, c.began, req.Response); err != nil {
+		if err := c.db.CheckNotReplaced(ctx, s, c.began, req); err != nil {
 			return err
 		}
 	}

@@ -261,10 +261,10 @@ func (c *requestState) visit(
 		}
 	}
 	s, err := c.db.LoadCookie(ctx, spare, token, sessiondb.LoadOptions{Level: c.tenant.Policy.Level, Began: c.began})
-	if exclusive && err == nil {
+	if exclusive && err == nil && !s.Hidden() {
 		// Locking has failed because a login has replaced this cookie's secret, so the request runs without the lock.
-		// For ten seconds, the old cookie can still read the session as it was before the login. Hide those values: a
-		// visitor could log in, and then spend the balance in them again and again with his old cookie.
+		// It began before the login, and could read the session as it was then. Hide those values: a visitor could
+		// queue many requests, log in, and then spend the same balance in each of them.
 		s.Hide()
 		// Count all keys as read. If this request logs in, its new session then starts from the empty values that it
 		// has seen, not from the hidden ones with the old balance.

@@ -80,7 +80,7 @@ func getSession(ctx context.Context, c *cli.Client, ids []string) (id string, te
 
 func newSessionGet() *cobra.Command {
 	var client cli.Client
-	return client.TenantCommand(&cobra.Command{
+	return client.SessionCommand(&cobra.Command{
 		Use:     "get ID",
 		Short:   "Read a session from the store without extending it",
 		Example: "  klatch session get Zk3J…",
@@ -104,7 +104,7 @@ func newSessionGet() *cobra.Command {
 
 func newSessionDelete() *cobra.Command {
 	var client cli.Client
-	return client.TenantCommand(&cobra.Command{
+	return client.SessionCommand(&cobra.Command{
 		Use:     "delete ID",
 		Short:   "Destroy a session on all nodes; succeeds if it does not exist",
 		Example: "  klatch session delete Zk3J…",

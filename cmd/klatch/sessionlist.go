@@ -39,7 +39,7 @@ The other filters may have to page through all sessions. To see who is logged in
 	cmd.Flags().Int("min-bytes", 0, "list only sessions of at least this `size` in the store")
 	list := listing[admin.Session]{name: "sessions"}
 	list.addFlags(cmd)
-	return client.TenantCommand(cmd, func(ctx context.Context, _ []string) error {
+	return client.SessionCommand(cmd, func(ctx context.Context, _ []string) error {
 		query := url.Values{}
 		for name, parameter := range sessionFilters {
 			if flag := cmd.Flags().Lookup(name); flag.Changed {
@@ -60,13 +60,14 @@ The other filters may have to page through all sessions. To see who is logged in
 }
 
 func writeSessions(w io.Writer, sessions []admin.Session) {
-	fmt.Fprintln(w, "ID\tUSER\tCREATED\tRENEWED\tEXPIRES\tBYTES")
+	fmt.Fprintln(w, "ID\tUSER\tCREATED\tRENEWED\tEXPIRES\tBYTES\tAPPLICATION")
 	for _, s := range sessions {
 		expires := "-"
 		if !s.Expires.IsZero() {
 			expires = s.Expires.Format(time.RFC3339)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\n", terminal.Escape(s.ID), cmp.Or(terminal.Escape(s.User), "-"),
-			s.Created.Format(time.RFC3339), s.LastAccess.Format(time.RFC3339), expires, s.Bytes)
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%s\n", terminal.Escape(s.ID), cmp.Or(terminal.Escape(s.User), "-"),
+			s.Created.Format(time.RFC3339), s.LastAccess.Format(time.RFC3339), expires, s.Bytes,
+			cmp.Or(terminal.Escape(s.Application), "-"))
 	}
 }

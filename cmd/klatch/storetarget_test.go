@@ -99,7 +99,8 @@ func TestStoreCommandsFollowTheNode(t *testing.T) {
 			}
 			servers := server.New(server.Options{Modules: modules()})
 			node, err := klatch.Open(klatch.Config{
-				Name: "n1", Store: scheme + data, Gossip: "127.0.0.1:0", Servers: servers,
+				Application: "default",
+				Name:        "n1", Store: scheme + data, Gossip: "127.0.0.1:0", Servers: servers,
 				Settings: map[string]string{"admin": "127.0.0.1:0", "store.key-file": keyFile, "store.voters": "1"},
 				Logger:   slog.New(slog.DiscardHandler),
 			})

@@ -36,7 +36,7 @@ Case matters.`,
 	}
 	list := listing[admin.User]{name: "users"}
 	list.addFlags(cmd)
-	return client.TenantCommand(cmd, func(ctx context.Context, args []string) error {
+	return client.SessionCommand(cmd, func(ctx context.Context, args []string) error {
 		if err := list.read(ctx, &client, url.Values{"prefix": args}); err != nil {
 			return err
 		}
@@ -70,7 +70,7 @@ func suggestUsers(ctx context.Context, c *cli.Client, name string) {
 
 func newUserLogout() *cobra.Command {
 	var client cli.Client
-	return client.TenantCommand(&cobra.Command{
+	return client.SessionCommand(&cobra.Command{
 		Use:     "logout NAME",
 		Short:   "End all of a user's sessions; succeeds if there are none",
 		Example: "  klatch user logout ann",

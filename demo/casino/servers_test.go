@@ -37,7 +37,8 @@ func serve(config []string) error {
 		os.Exit(0)
 	}()
 	node, err := klatch.Open(klatch.Config{
-		Store: store, Gossip: gossip, Join: config[4:], Logger: slog.New(slog.DiscardHandler),
+		Application: "default",
+		Store:       store, Gossip: gossip, Join: config[4:], Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		return err

@@ -40,7 +40,7 @@ func run(url, address string) (err error) {
 		return err
 	}
 	defer db.Close()
-	node, err := klatch.Open(klatch.Config{Store: url})
+	node, err := klatch.Open(klatch.Config{Application: "shop", Store: url})
 	if err != nil {
 		return err
 	}

@@ -20,16 +20,18 @@ type Session struct {
 	LastAccess time.Time `json:"lastAccess"`
 	Expires    time.Time `json:"expires,omitzero"`
 	Bytes      int       `json:"bytes"`
+
+	Application string `json:"application,omitempty"`
 }
 
 // ListSessions returns a page of a tenant's live sessions.
 func ListSessions(
-	ctx context.Context, t *node.Tenant, f sessiondb.Filter, p pager.Paging,
+	ctx context.Context, m *sessiondb.Manager, f sessiondb.Filter, p pager.Paging,
 ) (pager.Page[Session], error) {
-	page, err := t.Sessions.Browse(ctx, f, p)
+	page, err := m.Browse(ctx, f, p)
 	return convert(page, func(s sessiondb.Summary) Session {
 		return Session{
-			ID: s.ID, User: s.User, Label: s.Label, Route: s.Route, Bytes: s.Bytes,
+			ID: s.ID, User: s.User, Label: s.Label, Route: s.Route, Bytes: s.Bytes, Application: s.Application,
 			Created: s.Created.UTC(), LastAccess: s.LastAccess.UTC(), Expires: s.Expires.UTC(),
 		}
 	}), err
@@ -44,8 +46,8 @@ type User struct {
 }
 
 // ListUsers returns a page of a tenant's logged-in users whose names start with prefix.
-func ListUsers(ctx context.Context, t *node.Tenant, prefix string, p pager.Paging) (pager.Page[User], error) {
-	page, err := t.Sessions.Users().Browse(ctx, prefix, p)
+func ListUsers(ctx context.Context, m *sessiondb.Manager, prefix string, p pager.Paging) (pager.Page[User], error) {
+	page, err := m.Users().Browse(ctx, prefix, p)
 	return convert(page, func(u sessiondb.UserSummary) User {
 		return User{Name: u.Name, Sessions: u.Sessions, LoggedIn: u.LoggedIn.UTC(), LastAccess: u.LastAccess.UTC()}
 	}), err

@@ -29,6 +29,7 @@ type Call struct {
 	id        string              // {id} in the path, or the ID of the cookie's session
 	query     url.Values          // nil if the URL has none
 	tenant    *Tenant             // nil unless the operation acts on the selected tenant
+	sessions  *sessiondb.Manager  // the tenant's, for the application that the request names
 	cookie    sessiondb.Token     // from the Klatch-Session header; see readCookie
 	operation *record.Operation   // nil without an Idempotency-Key; see applyOnce
 	held      *budget.Reservation // nil outside withMemory
@@ -139,7 +140,7 @@ func (c Call) setUnconfirmed(nodes []string) {
 // a logout.
 func (c Call) settle(saved *sessiondb.Session) {
 	if c.confirm {
-		c.tenant.Sessions.SettleSave(saved)
+		c.sessions.SettleSave(saved)
 	}
 }
 

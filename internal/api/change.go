@@ -44,6 +44,8 @@ type change struct {
 	KeepSecret   bool             `json:"keepSecret"`
 	Login        bool             `json:"login"`
 	LogoutOthers bool             `json:"logoutOthers"`
+	Automatic    bool             `json:"automatic"`
+	CSRF         []string         `json:"csrf"`
 
 	// The bodies of PATCH, add and append, which the JSON form cannot express.
 	patch  attributes
@@ -86,7 +88,7 @@ func (c Call) readChange() (*change, error) {
 		return nil, err
 	}
 	if c.mergesUnchecked(ch) {
-		c.tenant.Sessions.NoteUnchecked()
+		c.sessions.NoteUnchecked()
 	}
 	if ch.Secret != "" || c.Request.Header[keyHeader] != nil {
 		ch.request, err = c.fingerprint(body)
@@ -119,6 +121,10 @@ func (ch *change) checkLogin(pattern string) error {
 	switch {
 	case ch.Login && (pattern != rotatePath || ch.User != nil || ch.LogoutOthers):
 		return problem.BadRequest(`Field "login" belongs to POST %s, without "user" and "logoutOthers".`, rotatePath)
+	case ch.Automatic && pattern != rotatePath:
+		return problem.BadRequest(`Field "automatic" belongs to POST %s.`, rotatePath)
+	case ch.CSRF != nil && (!ch.Automatic || len(ch.CSRF) > maxBookkeeping):
+		return problem.BadRequest(`Field "csrf" belongs to "automatic", and may have %d names.`, maxBookkeeping)
 	case ch.KeepSecret && (pattern != savePath || ch.User == nil):
 		return problem.BadRequest(`Field "keepSecret" belongs to POST %s, with "user".`, savePath)
 	}
@@ -230,7 +236,7 @@ func (c Call) apply(ch *change, s *sessiondb.Session) error {
 			return err
 		}
 	}
-	settings := c.tenant.Sessions.Settings()
+	settings := c.sessions.Settings()
 	return s.SetTimeouts(ch.Idle.resolve(settings.Idle), ch.Absolute.resolve(settings.Absolute))
 }
 

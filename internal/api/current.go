@@ -67,7 +67,7 @@ func (c Call) rotateSession() error {
 	if ch.LogoutOthers && ch.unbinds() {
 		return problem.BadRequest(`Field "logoutOthers" keeps this session logged in, so "user" must not be empty.`)
 	}
-	return c.login(ch, c.tenant.Sessions.Rotate)
+	return c.login(ch, c.sessions.Rotate)
 }
 
 // loginFunc saves a session with a new secret or user, and returns the nodes that did not confirm it.
@@ -87,7 +87,7 @@ func (c Call) login(ch *change, save loginFunc) error {
 	if ch.logsOut() {
 		c.Request = c.Request.WithContext(sessiondb.ForLogout(c.Context()))
 	}
-	s, err := c.tenant.Sessions.Open(c.Context(), c.cookie, load)
+	s, err := c.sessions.Open(c.Context(), c.cookie, load)
 	if err != nil {
 		return err
 	}
@@ -105,6 +105,7 @@ func (c Call) login(ch *change, save loginFunc) error {
 		Request: req, User: ch.user(), Label: ch.Label, Secret: ch.Secret,
 		Unbind: ch.unbinds(), LogoutOthers: ch.LogoutOthers,
 		Unnamed: ch.Login, KeepSecret: ch.KeepSecret && !ch.unbinds(),
+		Automatic: ch.Automatic, CSRF: ch.CSRF,
 	}
 	unconfirmed, err := save(c.Context(), s, login)
 	if sessiondb.ResponseStands(err) { // a logout has ended the session
@@ -146,7 +147,7 @@ func (c Call) writeSaved(body sessionBody) error {
 	c.settle(body.Session) // first, because a login may replace the cookie meanwhile
 	if s := body.Session; s.Authenticate(c.cookie.Secret) {
 		s.Remember(c.cookie.Remember)
-		body.replaced = c.tenant.Sessions.Rotated(c.Context(), s)
+		body.replaced = c.sessions.Rotated(c.Context(), s)
 		if !body.replaced && s.Token() != c.cookie {
 			c.setCookie(s)
 		}

@@ -217,7 +217,7 @@ func (c Call) replaySession(done *proto.Operation) error {
 // loadApplied returns the session for a write that was applied before. It reads the store, so that it reveals nothing
 // after a logout.
 func (c Call) loadApplied() (*sessiondb.Session, error) {
-	s, err := c.tenant.Sessions.Load(c.Context(), c.id, sessiondb.LoadOptions{
+	s, err := c.sessions.Load(c.Context(), c.id, sessiondb.LoadOptions{
 		Level: record.Latest, Passive: true, Lazy: true, Proof: c.Request.Header.Get(proofHeader),
 	})
 	switch {

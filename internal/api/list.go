@@ -72,7 +72,7 @@ func (c Call) listSessions(paging pager.Paging) error {
 	filter := sessiondb.Filter{
 		IDPrefix: c.query.Get("prefix"), User: c.query.Get("user"), MinAge: minAge, MaxAge: maxAge, MinBytes: minBytes,
 	}
-	page, err := admin.ListSessions(c.Context(), c.tenant, filter, paging)
+	page, err := admin.ListSessions(c.Context(), c.sessions, filter, paging)
 	if err != nil {
 		return err
 	}
@@ -80,7 +80,7 @@ func (c Call) listSessions(paging pager.Paging) error {
 }
 
 func listUsers(c Call, paging pager.Paging) error {
-	page, err := admin.ListUsers(c.Context(), c.tenant, c.query.Get("prefix"), paging)
+	page, err := admin.ListUsers(c.Context(), c.sessions, c.query.Get("prefix"), paging)
 	if err != nil {
 		return err
 	}

@@ -26,7 +26,7 @@ func (c Call) claimEnded() error {
 	opts := sessiondb.ClaimOptions{Sessions: body.Sessions, HeadStart: time.Duration(body.HeadStart), Memory: c.held}
 	var gone []string
 	opts.Gone = func(id string) { gone = append(gone, strconv.Quote(id)) }
-	claims, more, err := c.tenant.Sessions.Listeners().Claim(c.Context(), c.Request.PathValue("name"), opts)
+	claims, more, err := c.sessions.Listeners().Claim(c.Context(), c.Request.PathValue("name"), opts)
 	if err != nil {
 		return err
 	}
@@ -46,7 +46,7 @@ func (c Call) claimEnded() error {
 }
 
 func (c Call) acknowledgeClaim() error {
-	listeners := c.tenant.Sessions.Listeners()
+	listeners := c.sessions.Listeners()
 	err := listeners.Acknowledge(c.Context(), c.Request.PathValue("name"), c.Request.PathValue("receipt"))
 	if err != nil {
 		return err

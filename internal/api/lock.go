@@ -17,7 +17,7 @@ const lockHeader = "Klatch-Lock"
 // allowWait extends the request's deadline by the lock wait, so that a full requestTimeout remains once the lock is
 // acquired.
 func (c *Call) allowWait(wait time.Duration) context.CancelFunc {
-	wait = cmp.Or(wait, c.tenant.Sessions.LeaseWait())
+	wait = cmp.Or(wait, c.sessions.LeaseWait())
 	return c.SetTimeout(requestTimeout + min(max(wait, 0), sessiondb.MaxLeaseWait))
 }
 
@@ -35,7 +35,7 @@ func (c Call) acquireLock() error {
 		return err
 	}
 	defer c.allowWait(time.Duration(body.Wait))()
-	token, s, err := c.tenant.Sessions.Locker().AcquireForClient(c.Context(), c.id, sessiondb.LeaseOptions{
+	token, s, err := c.sessions.Locker().AcquireForClient(c.Context(), c.id, sessiondb.LeaseOptions{
 		TTL: time.Duration(body.TTL), Wait: time.Duration(body.Wait), After: load.After, Proof: load.Proof,
 		Passive: load.Passive, ByCookie: load.ByCookie, Lazy: true,
 	})
@@ -49,7 +49,7 @@ func (c Call) acquireLock() error {
 	if err != nil || c.Context().Err() != nil { // the client does not get the token, so it cannot release the lock
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context()), requestTimeout)
 		defer cancel()
-		_ = c.tenant.Sessions.Locker().Release(ctx, c.id, token) // best effort; the lock has a TTL
+		_ = c.sessions.Locker().Release(ctx, c.id, token) // best effort; the lock has a TTL
 		return cmp.Or(err, sessiondb.ErrLocked)
 	}
 	c.setETag(s.Version())
@@ -73,7 +73,7 @@ func (c Call) renewLock() error {
 	if opts.Passive, err = boolParameter(c.query, "passive"); err != nil {
 		return err
 	}
-	err = c.tenant.Sessions.Locker().Renew(c.Context(), c.id, token, opts)
+	err = c.sessions.Locker().Renew(c.Context(), c.id, token, opts)
 	if err != nil {
 		return err
 	}
@@ -87,7 +87,7 @@ func (c Call) releaseLock() error {
 	if err != nil {
 		return err
 	}
-	if err := c.tenant.Sessions.Locker().Release(c.Context(), c.id, token); err != nil {
+	if err := c.sessions.Locker().Release(c.Context(), c.id, token); err != nil {
 		return err
 	}
 	return c.noContent()

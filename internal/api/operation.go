@@ -233,6 +233,11 @@ func (c Call) serveTenant(op Operation, find finder) (err error) {
 	if err := c.authorize(op.scope, op.subject, c.tenant.Name); err != nil {
 		return err
 	}
+	application, err := c.application()
+	if err != nil {
+		return err
+	}
+	c.sessions = c.tenant.Sessions.For(application)
 	if op.unlimited {
 		return op.run(c)
 	}

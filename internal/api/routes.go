@@ -24,6 +24,10 @@ func tenantRoutes() Routes {
 		"POST /v1/sessions":       ofChange(Call.createSession, "confirm").writing(proto.KindSession),
 		"POST /v1/session/rotate": ofChange(Call.rotateSession, ofRotate...).withCookie().loggingOut(ifAsked),
 
+		"PUT /v1/session/remember": ofChange(Call.rememberSession).withCookie().writing(proto.KindSession),
+		"GET /v1/remember":         ofTenant(access.Read, Call.getRemembered).withoutValues(),
+		"DELETE /v1/remember":      ofChange(Call.forgetToken).loggingOut(always),
+
 		"GET /v1/users/{name}/sessions":    ofTenant(access.Read, Call.getDevices).withoutValues(),
 		"DELETE /v1/users/{name}/sessions": repeatable(Call.logoutUser, "confirm").loggingOut(always),
 

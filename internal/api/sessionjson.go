@@ -53,7 +53,7 @@ func (c Call) writeSession(status int, body sessionBody) error {
 	}
 	// After a minimal response, the client has still not seen the changes of other requests.
 	needsSeen := body.result == nil && (body.seen == nil || !body.minimal)
-	if needsSeen && c.tenant.Sessions.Settings().Conflict == sessiondb.Strict {
+	if needsSeen && c.sessions.Settings().Conflict == sessiondb.Strict {
 		body.seen = digests(sessiondb.DigestsOf(body.Attributes()))
 	}
 	contentType := "application/json"
@@ -149,6 +149,9 @@ func (b sessionBody) appendMetadata(text []byte) []byte {
 	text = strconv.AppendInt(key("idleSeconds"), int64(b.Idle()/time.Second), 10)
 	field("user", b.User())
 	field("route", b.Route())
+	if application := b.Application(); application != "" {
+		field("application", application)
+	}
 	if listener := b.Listener(); listener != "" {
 		field("listener", listener)
 	}

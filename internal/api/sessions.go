@@ -77,7 +77,7 @@ func (c Call) createSession() error {
 	if c.cookie.Secret != "" {
 		draft.Replaces = c.cookie.Secret.ID()
 	}
-	s, err := c.tenant.Sessions.Start(draft)
+	s, err := c.sessions.Start(draft)
 	if err != nil {
 		return err
 	}
@@ -85,11 +85,12 @@ func (c Call) createSession() error {
 		return err
 	}
 	if draft.User == "" { // a login may overwrite another's cookie
-		if err := c.tenant.Sessions.CheckNotReplaced(c.Context(), s, 0, ch.response); err != nil {
+		save := sessiondb.Request{Snapshot: ch.snapshot, Response: ch.response}
+		if err := c.sessions.CheckNotReplaced(c.Context(), s, 0, save); err != nil {
 			return err
 		}
 	}
-	if err := c.tenant.Sessions.Commit(c.Context(), s, sessiondb.Request{Response: ch.response}); err != nil {
+	if err := c.sessions.Commit(c.Context(), s, sessiondb.Request{Response: ch.response}); err != nil {
 		return err
 	}
 	if budget.Excess(s.SavedBytes()-c.held.Bytes()) > 0 { // the session has grown since an earlier attempt created it
@@ -115,7 +116,7 @@ func (c Call) getSession() error {
 	if err != nil {
 		return err
 	}
-	s, err := c.tenant.Sessions.Load(c.Context(), c.id, load)
+	s, err := c.sessions.Load(c.Context(), c.id, load)
 	if err != nil {
 		return err
 	}
@@ -143,7 +144,7 @@ func (c Call) saveSession() error {
 			`only with "user". Use POST /v1/session/rotate.`)
 	}
 	if ch.User != nil {
-		return c.login(ch, c.tenant.Sessions.SetUser)
+		return c.login(ch, c.sessions.SetUser)
 	}
 	ch.wantsPrevious = true
 	return c.save(ch)
@@ -167,7 +168,7 @@ func (c Call) save(ch *change) error {
 		}
 		return c.apply(ch, s)
 	}
-	body.Session, err = c.tenant.Sessions.Update(c.writeContext(), c.id, load, req, apply)
+	body.Session, err = c.sessions.Update(c.writeContext(), c.id, load, req, apply)
 	switch {
 	case err == nil:
 		body.result = ch.result(body.LastSave())
@@ -245,7 +246,7 @@ func (c Call) deleteSession() error {
 	opts := sessiondb.DeleteOptions{
 		Proof: c.Request.Header.Get(proofHeader), IfMatch: condition, Handled: handled, Lease: lease,
 	}
-	deleted, err := c.tenant.Sessions.DeleteWith(c.writeContext(), c.id, opts)
+	deleted, err := c.sessions.DeleteWith(c.writeContext(), c.id, opts)
 	if err != nil {
 		return err
 	}

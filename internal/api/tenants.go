@@ -149,6 +149,10 @@ func (c Call) deleteTenant() error {
 // logoutTenant ends all sessions of a tenant. The path names even the default tenant, so that neither an empty session
 // ID nor a missing header can do that by accident.
 func (c Call) logoutTenant() error {
+	if c.Request.Header[applicationHeader] != nil {
+		return problem.BadRequest("This ends the sessions of all of the tenant's applications. Send it without %s.",
+			applicationHeader)
+	}
 	service := c.api.Service
 	t, err := service.Tenants.ByName(c.Request.PathValue("name"))
 	if err != nil {

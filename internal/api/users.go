@@ -12,18 +12,20 @@ type deviceBody struct {
 	Bound      string `json:"bound"`
 	LastAccess string `json:"lastAccess"`
 	Route      string `json:"route"`
+
+	Application string `json:"application,omitempty"`
 }
 
 func (c Call) getDevices() error {
 	name := c.Request.PathValue("name")
-	devices, err := c.tenant.Sessions.Users().Devices(c.Context(), name)
+	devices, err := c.sessions.Users().Devices(c.Context(), name)
 	if err != nil {
 		return err
 	}
 	bodies := make([]deviceBody, 0, len(devices))
 	for _, d := range devices {
 		bodies = append(bodies, deviceBody{
-			ID: d.ID, Label: d.Label, Route: d.Route,
+			ID: d.ID, Label: d.Label, Route: d.Route, Application: d.Application,
 			Bound: d.LoggedIn.UTC().Format(time.RFC3339Nano), LastAccess: d.LastAccess.UTC().Format(time.RFC3339Nano),
 		})
 	}
@@ -32,7 +34,7 @@ func (c Call) getDevices() error {
 
 func (c Call) logoutUser() error {
 	proof := c.Request.Header.Get(proofHeader)
-	unconfirmed, err := c.tenant.Sessions.Users().LogoutUserFor(c.Context(), c.Request.PathValue("name"), proof)
+	unconfirmed, err := c.sessions.Users().LogoutUserFor(c.Context(), c.Request.PathValue("name"), proof)
 	if err != nil {
 		return err
 	}

@@ -24,6 +24,8 @@ type Client struct {
 	TLS       TLSFiles
 	HTTP      *http.Client
 	Printer
+
+	application string // empty for all applications
 }
 
 // Command adds the flags common to all commands that call a node, and makes cmd set up c and call run.
@@ -52,6 +54,18 @@ func (c *Client) Command(cmd *cobra.Command, run Action) *cobra.Command {
 func (c *Client) TenantCommand(cmd *cobra.Command, run Action) *cobra.Command {
 	cmd.Flags().StringVar(&c.Tenant, "tenant", "", "`name` of the tenant (default: the default tenant)")
 	return c.Command(cmd, run)
+}
+
+// SessionCommand is like TenantCommand, and adds the --application flag.
+func (c *Client) SessionCommand(cmd *cobra.Command, run Action) *cobra.Command {
+	cmd.Flags().StringVar(&c.application, "application", "",
+		"`name` of the application whose sessions and users to act on (default: all)")
+	return c.TenantCommand(cmd, func(ctx context.Context, args []string) error {
+		if c.application == "" && cmd.Flags().Changed("application") {
+			return Usagef("--application is empty; give a name, or leave it out to act on all applications")
+		}
+		return run(ctx, args)
+	})
 }
 
 // maxResponse caps the size of a response that is read into memory.
@@ -107,6 +121,9 @@ func (c *Client) Open(
 	}
 	if c.Tenant != "" {
 		request.Header.Set("Klatch-Tenant", c.Tenant)
+	}
+	if c.application != "" {
+		request.Header.Set("Klatch-Application", url.PathEscape(c.application))
 	}
 	for _, header := range headers {
 		name, value, _ := strings.Cut(header, ": ")

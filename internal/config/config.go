@@ -83,6 +83,9 @@ type Config struct {
 	ClientMinRate  int
 	ProbePrefix    string
 
+	// SessionsOf is the application for which the node's own middleware acts. The default is the one named "default".
+	SessionsOf sessiondb.Application
+
 	Application bool // the node is embedded in a Go program; see proto.NodeMeta
 	// FieldOf returns the Go expression by which such a program gives the setting with this key; see Ref.
 	FieldOf func(key string) string

@@ -30,6 +30,7 @@ func newIndex() *index {
 }
 
 func (x *index) bucket(t Topic) bucket {
+	t.application = ""
 	if t.url != "" {
 		t.url = anyURL
 	}

@@ -13,13 +13,21 @@ import (
 // ErrTopic is returned for an invalid topic.
 var ErrTopic = errors.New("unknown topic")
 
-// Topic selects a subset of a tenant's events. Exactly one field besides tenant is set.
+// Topic selects a subset of a tenant's events. Exactly one of key, user, url and all is set.
 type Topic struct {
 	tenant string
 	key    proto.Key // one record
 	user   string    // all sessions of this user
 	url    string    // proxied pages: a path, or a path prefix ending in *
 	all    bool      // all events of the tenant
+
+	application string // see Of
+}
+
+// Of returns the topic without the events of other applications' sessions. An empty name leaves them in.
+func (t Topic) Of(application string) Topic {
+	t.application = application
+	return t
 }
 
 // ParseTopic parses a tenant's topic: session:ID, document:ID, user:NAME, url:PATH, url:PATH* or tenant.
@@ -45,6 +53,9 @@ func ParseTopic(tenant, s string) (Topic, error) {
 }
 
 func (t Topic) covers(e proto.Event) bool {
+	if t.application != "" && e.Application != "" && e.Application != t.application {
+		return false
+	}
 	return e.Key.Tenant == t.tenant && (t.all || t.key == e.Key || t.user != "" && t.user == e.User ||
 		t.url != "" && slices.ContainsFunc(e.URLs, t.meets))
 }

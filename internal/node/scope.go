@@ -88,6 +88,7 @@ func (s *Scope) Subscribe(t *Tenant, topics []string) (*events.Subscriber, error
 		if parsed[i], err = events.ParseTopic(t.Space, topic); err != nil {
 			return nil, err
 		}
+		parsed[i] = parsed[i].Of(s.node.tenants.application.Name())
 	}
 	return s.node.events.Subscribe(parsed, "")
 }
@@ -126,7 +127,8 @@ func (s *Tenants) only() (*Tenant, error) {
 
 // bind connects the session middleware to t. at is where t will be stored.
 func (s *Tenants) bind(t, at *Tenant) {
-	t.binding = sessionhttp.Binding{DB: &at.Sessions, Policy: t.Policy, Key: &s.contextKey, Space: t.Space}
+	sessions := t.Sessions.For(s.application)
+	t.binding = sessionhttp.Binding{DB: sessions, Policy: t.Policy, Key: &s.contextKey, Space: t.Space}
 	t.middleware = session.Manager(*sessionhttp.NewHandle(&at.binding))
 }
 

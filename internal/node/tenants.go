@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -74,6 +75,7 @@ type Tenants struct {
 	paused        func() bool // reports whether store access is suspended
 	blameCPU      func(error) error
 
+	application sessiondb.Application  // for which the session middleware and the Go API act
 	contextKey  sessionhttp.ContextKey // finds the tenant of a request
 	onPlainHTTP func(*http.Request)    // warns about non-Secure cookies, once across all tenants
 	requestLog  *zap.Logger            // shared by all middleware; sampled to 10 identical messages a minute
@@ -181,6 +183,7 @@ func (s *services) startTenants() {
 	s.tenants = &Tenants{
 		hosts: config.Hosts, traffic: meter, paused: s.storage.observed.Refuses,
 		onPlainHTTP: warnOnce(logger), requestLog: requestLog, blameCPU: s.storage.observed.BlameCPU,
+		application: cmp.Or(config.SessionsOf, sessiondb.Default()),
 	}
 	s.tenants.defaultTenant = &Tenant{
 		Policy: s.tenants.sessionPolicy(config),

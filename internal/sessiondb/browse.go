@@ -35,6 +35,8 @@ type Summary struct {
 	Label string // see Device; set only in a listing by user
 	Route string // the node that last saved the session
 
+	Application string // empty if the session has none
+
 	Created    time.Time
 	LastAccess time.Time // as stored, so it may lag by a tenth of the idle timeout
 	Expires    time.Time // if left idle; zero means never
@@ -59,9 +61,9 @@ func (m *Manager) Browse(ctx context.Context, filter Filter, paging pager.Paging
 		s := Summary{
 			ID: found.Key.ID, User: r.User, Label: labels[found.Key.ID], Route: r.Route,
 			Created: r.Created, LastAccess: r.LastAccess, Expires: expires,
-			Bytes: found.Bytes, userEpoch: r.UserEpoch,
+			Application: r.Application, Bytes: found.Bytes, userEpoch: r.UserEpoch,
 		}
-		return s, r.listed(epoch) && filter.matches(s, now)
+		return s, r.listed(m.application, epoch) && filter.matches(s, now)
 	}
 	prefix := pager.Prefix(m.tenant, proto.KindSession, filter.IDPrefix)
 	var page pager.Page[Summary]
@@ -85,9 +87,11 @@ func (m *Manager) Browse(ctx context.Context, filter Filter, paging pager.Paging
 	return page, err
 }
 
-// listed reports whether listings show the record, given the tenant's current epoch. A rotated session is listed only
-// under its new ID.
-func (r *revision) listed(epoch proto.Version) bool { return r.isLive() && r.TenantEpoch == epoch }
+// listed reports whether an application's listings show the record, given the tenant's current epoch. A rotated session
+// is listed only under its new ID.
+func (r *revision) listed(a Application, epoch proto.Version) bool {
+	return r.isLive() && r.TenantEpoch == epoch && a.sees(r.Session)
+}
 
 // UserSummary describes a user who has live sessions.
 type UserSummary struct {
@@ -124,7 +128,7 @@ func (u UserIndex) summarize(user pager.Listed[*userRecord], epoch proto.Version
 			return
 		}
 		r, live := u.sessions.table.DecodeLive(key, stored.Value)
-		if !live || !r.listed(epoch) || r.userKey() != user.Key || user.Value.revokes(r.UserEpoch) {
+		if !live || !r.listed(u.application, epoch) || r.userKey() != user.Key || user.Value.revokesSession(r.Session) {
 			return
 		}
 		s.Name = r.User
@@ -150,7 +154,7 @@ func (u UserIndex) withoutRevoked(ctx context.Context, sessions []Summary) ([]Su
 	slices.Sort(names)
 	err := u.readEach(ctx, slices.Compact(names), func(name string, user *userRecord) {
 		sessions = slices.DeleteFunc(sessions, func(s Summary) bool {
-			return s.User == name && user.revokes(s.userEpoch)
+			return s.User == name && user.revokes(s.Application, s.userEpoch)
 		})
 	})
 	return sessions, err
@@ -184,7 +188,7 @@ func (m *Manager) List(ctx context.Context, visit func(*Session) error) error {
 		return err
 	}
 	pick := func(found pager.Listed[*revision]) (*storedRevision, bool) {
-		return &storedRevision{Value: found.Value, CAS: found.CAS}, found.Value.listed(epoch)
+		return &storedRevision{Value: found.Value, CAS: found.CAS}, found.Value.listed(m.application, epoch)
 	}
 	ctx = store.WithSharedScan(ctx, &store.SharedScan{Through: m.key("")})
 	for paging := (pager.Paging{Limit: pager.MaxLimit}); ; {

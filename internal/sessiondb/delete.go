@@ -68,7 +68,13 @@ func (m *Manager) delete(ctx context.Context, id string, d deletion) (Deleted, e
 	defer cancel()
 	barrier := store.NewBarrier(m.records.Store)
 	p, _, err := m.sessions.run(ctx,
-		func(level Level) (fetched, error) { return m.sessions.readChain(ctx, m.key(id), level) },
+		func(level Level) (fetched, error) {
+			read, err := m.readChain(ctx, id, level)
+			if err != nil {
+				return read, err
+			}
+			return read, m.endTokenBeforeDelete(ctx, read, d)
+		},
 		func(read fetched) (plan, error) { return m.rules().delete(read, d) })
 
 	target := p.unchanged

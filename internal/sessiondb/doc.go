@@ -12,7 +12,8 @@
 //
 // From the top down. No part refers to one above it.
 //
-//   - Entry points: load.go, save.go, login.go, delete.go, logoutall.go and visit.go. They gather what a rule needs.
+//   - Entry points: load.go, save.go, login.go, delete.go, logoutall.go, remember.go and visit.go. They gather what
+//     a rule needs.
 //   - Locker, UserIndex and Listeners.
 //   - table.go reads records. write.go has the one loop that commits them, and remind.go adds the reminders.
 //   - rules*.go decide, without I/O. Start with rules_save.go, which explains why a save after a login gets 409,

@@ -39,16 +39,19 @@ type LoadOptions struct {
 	Proof string
 	// Lazy leaves the attributes compressed. The caller must reserve the memory for those that it reads.
 	Lazy bool
+
+	locked bool // the request has a lock token, which only a request that may save gets
 }
 
 func (o LoadOptions) use() use { return use{passive: o.Passive, byCookie: o.ByCookie, proof: o.Proof} }
 
 // Load returns the session with the given ID. It returns ErrNotFound if the session does not exist or has ended, or a
 // store error. ErrNotFound comes with ErrReplaced if a new session would displace the cookie of a recent login.
+// After an automatic login, the old ID has a hidden view with the guest's CSRF tokens instead; see rules_late.go.
 func (m *Manager) Load(ctx context.Context, id string, opts LoadOptions) (*Session, error) {
 	s, err := m.loadInto(ctx, new(Session), id, opts)
 	switch {
-	case err != nil || !s.hidden:
+	case err != nil || !s.hidden || s.record.Repeat != nil:
 		return s, err
 	case s.base.Value.replaced():
 		return nil, fmt.Errorf("%w: %w", ErrNotFound, ErrReplaced)
@@ -67,7 +70,8 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 	key := m.key(id)
 	now := m.records.Now()
 	began := cmp.Or(opts.Began, m.Begin(now))
-	entry, err := m.sessions.fetch(ctx, key, record.Want{Level: opts.Level, After: opts.After, Arrived: now})
+	want := record.Want{Level: opts.Level, After: opts.After, Arrived: now}
+	entry, err := m.sessions.fetchFor(ctx, m.application, key, want)
 	if err != nil {
 		return nil, err
 	}
@@ -84,7 +88,11 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 		}
 		live = records.live()
 	}
-	if live && !opts.Lazy {
+	if opts.locked {
+		access = max(access, maySave) // checkLease verifies the token
+	}
+	late := access == mayRead && !entry.Value.isLive()
+	if live && !late && !opts.Lazy {
 		if err := m.sessions.expand(ctx, entry.Value); err != nil {
 			return nil, err
 		}
@@ -92,8 +100,12 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 	m.sessions.touches.note(entry, opts.use(), now)
 	s.state = view(entry).state
 	s.access = access
-	if !live {
+	if !live || late {
 		s.Hide()
+	}
+	if live && late && entry.Value.Repeat != nil {
+		s.record.Repeat = entry.Value.Repeat
+		s.record.Attributes = shownOf(entry.Value)
 	}
 	s.noteRead(opts.Proof)
 	m.userWatch.observe(entry.Value.User)

@@ -23,6 +23,8 @@ type Locker struct {
 	tenant   string
 	settings *Settings
 	sessions *sessionTable
+
+	application Application
 }
 
 // lockTable is the lock state of a node, shared by all tenants.

@@ -20,8 +20,8 @@ import (
 // secret. A login restarts the absolute timeout. The session's lock moves to the new ID. unconfirmed is as for Delete.
 //
 // If another request rotated the session first, s never gains access to the result, because the old secret may be
-// compromised. A login then creates a separate session from the old state, so a user who repeats a login after a lost
-// response is logged in and keeps their values. A mere rotation returns ErrReplaced.
+// compromised. A login then creates a separate session, from the state that s has loaded. A mere rotation returns
+// ErrReplaced.
 //
 // After a change of user, the new session has only the unsaved changes in s. Otherwise, if anything that the request
 // has read has changed or ended since, the new session continues from its snapshot. A login that
@@ -74,7 +74,7 @@ func (m *Manager) transit(ctx context.Context, s *Session, t *transition) (uncon
 		return unconfirmed, fmt.Errorf("saving the session: %w", err)
 	}
 	m.userWatch.observe(saved.Value.User)
-	if !p.repeated && (t.view.base == nil || p.startsOver) {
+	if !p.repeated && !saved.Value.IsToken && (t.view.base == nil || p.startsOver) {
 		m.created.Add(1)
 		if m.userWatch.countCreation() {
 			m.opts.OnNoUsers(m.TenantName(), manySessions)
@@ -170,7 +170,11 @@ func (m *Manager) tryTransition(
 					own.Conflicted()
 				}
 			}
-			return m.readForTransition(ctx, t, level)
+			read, err := m.readForTransition(ctx, t, level)
+			if err != nil {
+				return read, err
+			}
+			return read, m.endTokenBeforeTransition(ctx, read.chain, t)
 		},
 		func(read fetched) (plan, error) {
 			p, err := m.rules().transition(read, t)
@@ -228,7 +232,7 @@ func (m *Manager) readForTransition(ctx context.Context, t *transition, level Le
 	case base != nil && level != Latest:
 		read, err = m.sessions.reread(ctx, base, level)
 	default:
-		read, err = m.sessions.readChain(ctx, m.key(t.oldID()), Latest)
+		read, err = m.readChain(ctx, t.oldID(), Latest)
 	}
 	if err != nil && !errors.Is(err, ErrNotFound) {
 		return read, err
@@ -263,7 +267,7 @@ func (m *Manager) readForTransition(ctx context.Context, t *transition, level Le
 	}
 	if read.user != nil && !t.LogoutOthers {
 		read.dead = m.sessions.users.unlistings.pending(users.key(user))
-		read.dead = append(read.dead, users.findDead(ctx, m.rules().toCheck(read, t))...)
+		read.dead = append(read.dead, users.findDead(ctx, m.rules().forTransition(read, t).toCheck(read, t))...)
 	}
 	read.previousUser, err = users.get(ctx, previous, level)
 	return read, err
@@ -314,7 +318,7 @@ func (m *Manager) evict(ctx context.Context, user string, ids []string, began pr
 			break
 		}
 		deletes.Go(func() error {
-			_, err := m.delete(ctx, id, deletion{began: began})
+			_, err := m.delete(ctx, id, deletion{began: began, evicts: true})
 			if err == nil {
 				m.evicted.Add(1)
 			}

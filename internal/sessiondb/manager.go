@@ -43,6 +43,8 @@ type Manager struct {
 	tenant    string
 	settings  Settings
 	userWatch *userWatch
+
+	application Application // see For
 }
 
 // shared is the state common to all tenants' managers on a node. Record keys include the tenant.
@@ -85,7 +87,7 @@ func New(opts Options) (*Manager, error) {
 	}
 	m := &Manager{&shared{
 		opts: opts, records: opts.Records, locks: newLockTable(opts.Records, opts.Gone), conflicts: races.NewLog(),
-	}, proto.DefaultTenant, opts.Settings.withDefaults(), new(userWatch)}
+	}, proto.DefaultTenant, opts.Settings.withDefaults(), new(userWatch), Application{}}
 	m.sessions = newSessionTable(m.records, tableOptions{
 		locks: m.locks, writable: opts.Writable, replicates: m.replicates, notified: m.onNotification,
 	})
@@ -107,7 +109,8 @@ func (m *Manager) Close() error {
 // name is the tenant's key prefix in the store. Never reuse the name of a removed tenant: the new tenant would see the
 // old records.
 func (m *Manager) Tenant(name string, settings Settings) *Manager {
-	other := &Manager{m.shared, name, settings.withDefaults(), m.of(proto.Key{Tenant: name}).userWatch}
+	watch := m.of(proto.Key{Tenant: name}).userWatch
+	other := &Manager{m.shared, name, settings.withDefaults(), watch, Application{}}
 	m.others.Store(name, other)
 	return other
 }
@@ -121,10 +124,14 @@ func (m *Manager) Unregister() {
 }
 
 // Locker returns the locker for the tenant's sessions.
-func (m *Manager) Locker() Locker { return Locker{m.locks, m.tenant, &m.settings, m.sessions} }
+func (m *Manager) Locker() Locker {
+	return Locker{m.locks, m.tenant, &m.settings, m.sessions, m.application}
+}
 
 // Users returns the tenant's user index.
-func (m *Manager) Users() UserIndex { return UserIndex{m.tenant, m.sessions, m.sessions.users} }
+func (m *Manager) Users() UserIndex {
+	return UserIndex{m.tenant, m.sessions, m.sessions.users, m.application}
+}
 
 // Listeners returns the tenant's listeners.
 func (m *Manager) Listeners() Listeners { return Listeners{m.tenant, m.settings.MaxBytes, m.sessions} }
@@ -153,12 +160,12 @@ func (m *Manager) of(key proto.Key) *Manager {
 	if key.Tenant == m.tenant {
 		return m
 	}
-	return &Manager{m.shared, key.Tenant, m.settings, new(userWatch)}
+	return &Manager{m.shared, key.Tenant, m.settings, new(userWatch), Application{}}
 }
 
 func (m *Manager) key(id string) proto.Key { return sessionKey(m.tenant, id) }
 
-func (m *Manager) rules() rules { return rules{m.sessions.rules(), &m.settings} }
+func (m *Manager) rules() rules { return rules{m.sessions.rules(), &m.settings, m.application} }
 
 // TenantName returns the name of the manager's tenant.
 func (m *Manager) TenantName() string { return proto.TenantName(m.tenant) }

@@ -66,6 +66,12 @@ type Login struct {
 	// Such a logout waits for no lock: if it cannot be saved, it ends the session, and returns a RaceError whose
 	// Outcome is Ended. Unbind excludes User and LogoutOthers.
 	Unbind bool
+
+	// Automatic marks a login for which the application has not asked for a new ID. Such an application expects the old
+	// cookie to work for the second request of a double click; see rules_late.go.
+	Automatic bool
+	// CSRF names the attributes that hold CSRF tokens, if their names do not show it. It belongs to Automatic.
+	CSRF []string
 }
 
 // authenticates reports whether l is a login rather than a mere rotation.

@@ -54,9 +54,9 @@ func (r *revision) Writes() []proto.Write { return r.Session.Writes }
 // Size implements record.Value.
 func (r *revision) Size() int {
 	// TestCachedSessionMemory compares the result with the heap.
-	const structs, grace, perWrite, perName = 352, 80, 16, 16
+	const structs, grace, perWrite, perName = 400, 80, 16, 16
 	size := structs + r.Attributes.Size() + perWrite*cap(r.Session.Writes) + len(r.User) + len(r.Route)
-	size += 8 * cap(r.Saves)
+	size += 8*cap(r.Saves) + len(r.Application) + len(r.RememberToken)
 	if r.Grace != nil {
 		size += grace
 		for _, name := range slices.Concat(r.Grace.Written, r.Grace.Added) {
@@ -171,7 +171,7 @@ func (r *revision) unvisited() bool {
 
 // endEvent returns the session's Destroyed or Expired event.
 func (r *revision) endEvent(cause proto.Cause) proto.Event {
-	return proto.Event{Key: r.key, Cause: cause, Previous: r.Changed, User: r.User}
+	return eventOf(r.key, r.Session, cause)
 }
 
 // claimTouch reports whether the caller should write now as the access time. Only one concurrent caller wins the claim.

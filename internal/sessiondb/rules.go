@@ -19,7 +19,8 @@ import (
 // rules are the session rules of one tenant, on one node, at one moment.
 type rules struct {
 	commonRules
-	settings *Settings
+	settings    *Settings
+	application Application
 }
 
 // commonRules are the rules that depend on none of a tenant's settings, so background work can apply them too.
@@ -126,10 +127,11 @@ func durability(base *storedRevision, next *proto.Session) store.Durability {
 	return store.Relaxed
 }
 
-// changesTerms reports whether next has another user or other timeouts than base.
+// changesTerms reports whether next has another user, remember token or timeouts than base.
 func changesTerms(base *storedRevision, next *proto.Session) bool {
 	old := base.Value
-	return next.User != old.User || next.Idle != old.Idle || next.Absolute != old.Absolute
+	return next.User != old.User || next.RememberToken != old.RememberToken ||
+		next.Idle != old.Idle || next.Absolute != old.Absolute
 }
 
 // ttlSlack is how long the store retains an expired session, giving a node time to publish the expiry event. Aliases
@@ -161,7 +163,7 @@ func (r commonRules) stamp(record *proto.Session) {
 
 // stampChange is like stamp for a content change. It returns the event for the session's subscribers.
 func (r commonRules) stampChange(key proto.Key, record *proto.Session, isNew bool) proto.Event {
-	event := proto.Event{Key: key, Cause: proto.Changed, Previous: record.Changed, User: record.User}
+	event := eventOf(key, record, proto.Changed)
 	if isNew {
 		event.Cause, event.Previous = proto.Created, 0
 	}
@@ -169,6 +171,15 @@ func (r commonRules) stampChange(key proto.Key, record *proto.Session, isNew boo
 	record.Changed = record.Version
 	record.Route = r.self.Node
 	event.Version = record.Version
+	return event
+}
+
+// eventOf returns an event about record, without a version. Those of a remember token do not reach its user's topic.
+func eventOf(key proto.Key, record *proto.Session, cause proto.Cause) proto.Event {
+	event := proto.Event{Key: key, Cause: cause, Previous: record.Changed, Application: record.Application}
+	if !record.IsToken {
+		event.User = record.User
+	}
 	return event
 }
 
@@ -183,6 +194,8 @@ func (r commonRules) nextRecord(entry *storedRevision) *proto.Session {
 func (r rules) blankRecord(nonce uint64) *proto.Session {
 	now := r.now.Truncate(time.Millisecond) // records have millisecond precision
 	record := &proto.Session{Created: now, LastAccess: now, Nonce: nonce}
+	record.Application = r.application.name
+	record.IsToken = r.application.tokens
 	timeouts{idle: r.settings.Idle, absolute: r.settings.Absolute}.applyTo(record)
 	return record
 }

@@ -19,7 +19,8 @@ const retryWindow = 10 * time.Minute
 // deletion is a request to end a session.
 type deletion struct {
 	DeleteOptions
-	began proto.Version
+	began  proto.Version
+	evicts bool // its user has too many sessions
 }
 
 // delete ends a session. If the ID was rotated after the request began, delete ends the last successor. A request that
@@ -101,14 +102,18 @@ func (r commonRules) reap(entry *storedRevision, revoker *userRecord, epoch prot
 	deadline, _ := last.deadline()
 	expiredAt := max(proto.VersionAt(deadline), last.Changed) // a save may have set a deadline in the past
 	expiredBefore := func(at proto.Version) bool { return last.Expired(r.earliest) && expiredAt < at }
-	revoked := revoker != nil && !expiredBefore(proto.Version(revoker.Epoch))
+	var revokedAt proto.Version
+	if revoker != nil {
+		revokedAt = proto.Version(revoker.revocation(last.Application).Epoch)
+	}
+	revoked := revoker != nil && !expiredBefore(revokedAt)
 	if revoked && revoker.lost { // a missing user's record may simply have expired along with the session
 		revoked = !last.Expired(r.earliest)
 	}
 	cause = proto.Destroyed
 	switch {
 	case revoked:
-		end.At = min(end.At, proto.Version(revoker.Epoch))
+		end.At = min(end.At, revokedAt)
 		// The request that revoked the session may log in again, as after a password change.
 		tombstone.TenantEpoch = last.TenantEpoch
 		tombstone.User = last.User
@@ -131,6 +136,8 @@ func (r commonRules) tombstone(last *revision) *proto.Session {
 		Nonce: last.Nonce, Unbound: last.Unbound, Parent: last.Parent, Request: last.Request, End: &end,
 	}
 	tombstone.DeletedBy = last.DeletedBy
+	tombstone.Application = last.Application
+	tombstone.IsToken = last.IsToken
 	// A chain stops before a record without Grace. Logins and logouts in flight under the previous ID must still reach
 	// this tombstone.
 	if last.Grace != nil {

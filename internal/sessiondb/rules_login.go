@@ -76,8 +76,20 @@ func (t *transition) othersOf(user *proto.User) []proto.UserSession {
 	return slices.DeleteFunc(slices.Clone(user.Sessions), t.isOwn)
 }
 
+// forTransition returns the rules for t. A caller that names no application leaves the session in the one that it has.
+func (r rules) forTransition(read fetched, t *transition) rules {
+	if r.application.name != "" || t.creation || len(read.chain) == 0 {
+		return r
+	}
+	if name := read.chain[0].Value.Application; name != "" {
+		r.application = Application{name: name, unnamed: true}
+	}
+	return r
+}
+
 // transition gives a session its new ID or user, and applies the request's changes.
 func (r rules) transition(read fetched, t *transition) (plan, error) {
+	r = r.forTransition(read, t)
 	old := read.chain
 	current := t.isCurrent(old)
 	switch {
@@ -93,10 +105,11 @@ func (r rules) transition(read fetched, t *transition) (plan, error) {
 		r.confirm(&p, t.key)
 		return p, nil
 	}
-	if err := t.checkOrigin(read); err != nil {
+	if err := t.checkOrigin(read, r.application.name); err != nil {
 		return plan{}, err
 	}
-	next, startsOver, err := inherit(read, t)
+	undoes := r.undoesLogin(old, t)
+	next, startsOver, err := inherit(read, t, undoes)
 	if err != nil {
 		return plan{}, err
 	}
@@ -160,7 +173,7 @@ func (r rules) transition(read fetched, t *transition) (plan, error) {
 	if t.inPlace {
 		r.confirm(&p, t.key)
 	} else if len(old) > 0 {
-		r.retire(&p, old, next, t)
+		r.retire(&p, old, next, t, undoes)
 	}
 	if previous := read.previousUser; previous != nil {
 		if user := unlist(previous.Value, t.view.id); user != nil {
@@ -197,9 +210,10 @@ func (r rules) repeatTransition(read fetched, t *transition) (plan, error) {
 
 // inherit decides what the resulting session takes over from the old one. It returns a clone of the record to continue
 // from, or an error that refuses the transition. If startsOver is set, the caller must drop that record's content.
+// undoes is the result of undoesLogin.
 //
 // checkOrigin has already refused the logins that would undo another request's logout.
-func inherit(read fetched, t *transition) (next *proto.Session, startsOver bool, err error) {
+func inherit(read fetched, t *transition, undoes bool) (next *proto.Session, startsOver bool, err error) {
 	view, old := &t.view, read.chain
 	// A login with a new ID can do without a live session, because the application has authenticated the user. A mere
 	// rotation or a change in place has nothing to go on but the old session.
@@ -233,7 +247,7 @@ func inherit(read fetched, t *transition) (next *proto.Session, startsOver bool,
 		// changed in place, the request would act on a login that it has never seen. A double submit is exempt from the
 		// latter, because it asks for the user that the session already has.
 		return nil, false, own.gone()
-	case t.inPlace && own.User != "" && cmp.Or(read.previousUser, read.user).Value.revokes(own.UserEpoch):
+	case t.inPlace && own.User != "" && cmp.Or(read.previousUser, read.user).Value.revokesSession(own.Session):
 		// The user has logged out everywhere, which writes only the user's record, so this session has no tombstone
 		// yet. Setting or removing its user would make the revoked secret valid again, for a thief too.
 		// The record of own.User is read.previousUser if the user changes, and otherwise read.user.
@@ -248,20 +262,25 @@ func inherit(read fetched, t *transition) (next *proto.Session, startsOver bool,
 		if err := cmp.Or(checkVersion(next, t.IfMatch), checkLease(next, t.lock, read)); err != nil {
 			return nil, false, err
 		}
-	case old.live(), revoked && early && t.logsInAs(own.User):
+	case old.live() && (early || undoes), revoked && early && t.logsInAs(own.User):
 		// The ID has ended, but its record still has attributes that this login may keep.
 		//
-		// Either the record is an alias: the form was submitted twice, or the first response was lost. The login
-		// continues from the alias and never from the successor, because the old cookie may be an attacker's.
+		// Either the record is an alias, and the form was submitted twice. The login continues from the alias and never
+		// from the successor, because the old cookie may be an attacker's.
 		//
 		// Or the session was revoked during the request: Ann changes her password, and that request revokes all her
 		// sessions and logs her in again.
 		next.End = nil
 		next.Notice = nil
 		next.DeletedBy = 0
+		next.Repeat = nil
+		if undoes { // so that the first login's token ends once this login gets its own
+			next.RememberToken = old.last().Value.RememberToken
+		}
 	default:
 		// The session was logged out, has expired, or was revoked and the case above does not apply. Or the ID is an
-		// alias whose successor has ended or grants it no access. The user may log in, but inherits nothing.
+		// alias, and the request is late, or the successor has ended or grants it no access. The user may log in, but
+		// inherits nothing.
 		return next, true, nil
 	}
 	// Bob logs in on a browser that still has Ann's session, and must not get her attributes. A change in place keeps
@@ -293,11 +312,7 @@ func (r rules) issue(next *proto.Session, old chain, t *transition, startsOver b
 	case t.resumes(old) && !t.LogoutOthers:
 		// Requests with the old ID can save nothing, but their logout must still find the new session.
 		next.Grace = &proto.Grace{Cleared: true}
-	case startsOver, t.LogoutOthers, t.view.base == nil:
-		// No grace period: the new session does not continue the old one, or the old cookie is to be logged out.
-	case t.isCurrent(old):
-		next.Grace = &proto.Grace{Until: r.now.Add(rotateGrace)}
-	case len(old) == 2 && old.live() && t.User != "" && t.User == old.last().Value.User:
+	case t.repeatsLogin(old):
 		// The same user logs in a second time from the old ID. The browser probably ends up with the second cookie, so
 		// the second session takes over the grace period. The exception is a first session that another API client has
 		// locked: if the response to its login was lost, that client needs the old ID to release the lock.
@@ -305,6 +320,10 @@ func (r rules) issue(next *proto.Session, old chain, t *transition, startsOver b
 		if lease := earlier.Lease; lease == nil || lease.Writer != 0 || lease.Token == t.Lease {
 			next.Grace = earlier.Grace
 		}
+	case startsOver, t.LogoutOthers, t.view.base == nil:
+		// No grace period: the new session does not continue the old one, or the old cookie is to be logged out.
+	case t.isCurrent(old):
+		next.Grace = &proto.Grace{Until: r.now.Add(rotateGrace)}
 	}
 }
 
@@ -342,6 +361,7 @@ func (r rules) changeUser(next *proto.Session, t *transition) {
 		next.Grace = &proto.Grace{Cleared: true}
 	}
 	next.User = t.User
+	next.RememberToken = ""
 	unbound := moment(r.clock.Next(next.Unbound), r.shared)
 	if !inFuture(next.Unbound, r.shared) {
 		unbound = max(unbound, next.Unbound+1) // see origin.predatesUserOf
@@ -354,13 +374,17 @@ func (r rules) changeUser(next *proto.Session, t *transition) {
 func (r rules) list(p *plan, next *proto.Session, read fetched, t *transition) (err error) {
 	next.User = cmp.Or(t.User, next.User)
 	if next.User == "" {
+		next.Application = r.application.name
 		return nil
 	}
 	known := read.user.Value
-	if !t.logsInAs(next.User) && t.view.base != nil && known.revokes(next.UserEpoch) {
+	if !t.logsInAs(next.User) && t.view.base != nil && known.revokesSession(next) {
 		return ErrGone
 	}
-	own := proto.UserSession{ID: t.key.ID, Label: t.Label, Bound: r.now, Parent: next.Parent}
+	next.Application = r.application.name // only now, because it decides which revocations have ended the old session
+	own := listingOf(t.key.ID, next, r.now)
+	own.Label = t.Label
+	own.Parent = next.Parent
 	i := slices.IndexFunc(known.Sessions, t.isOwn)
 	if i >= 0 {
 		own.Label = cmp.Or(own.Label, known.Sessions[i].Label)
@@ -372,8 +396,8 @@ func (r rules) list(p *plan, next *proto.Session, read fetched, t *transition) (
 	user := known.Clone()
 	switch {
 	case t.LogoutOthers || known.lost:
-		user = r.revoke(known, origin{})
-		user.Sessions = []proto.UserSession{own}
+		user = r.revoke(known, next.Application, origin{})
+		user.Sessions = append(slices.DeleteFunc(user.Sessions, t.isOwn), own)
 	case i >= 0 && !t.authenticates():
 		user.Sessions[i] = own
 	default:
@@ -386,7 +410,7 @@ func (r rules) list(p *plan, next *proto.Session, read fetched, t *transition) (
 		}
 		user.Sessions = append(without(slices.Clone(p.others), read.dead...), own)
 		p.unlisted = read.dead
-		if p.eviction, err = r.overLimit(user.Sessions); err != nil {
+		if p.eviction, err = r.overLimit(r.counted(user.Sessions)); err != nil {
 			return err
 		}
 	}
@@ -403,7 +427,7 @@ func (r rules) list(p *plan, next *proto.Session, read fetched, t *transition) (
 
 // retire makes the record of the old ID name next as its successor. Even without a grace period, that keeps requests
 // with the old cookie from starting a session, whose cookie would replace the new one.
-func (r rules) retire(p *plan, old chain, next *proto.Session, t *transition) {
+func (r rules) retire(p *plan, old chain, next *proto.Session, t *transition, undoes bool) {
 	entry := old[0]
 	own := entry.Value
 	end := &proto.End{At: moment(r.clock.Next(0), r.shared), Successor: t.key.ID, Until: r.now.Add(rotateGrace)}
@@ -416,8 +440,8 @@ func (r rules) retire(p *plan, old chain, next *proto.Session, t *transition) {
 		retired.Attributes = proto.Attributes{}
 	}
 	if t.Unnamed && t.isCurrent(old) && next.Grace != nil && next.Grace.Cleared {
-		// A new ID with no user name and cleared attributes may be a framework's logout. The old cookie must then stop
-		// showing the attributes, which may say that the user is logged in.
+		// A new ID with no user name and cleared attributes may be a framework's logout. Requests in flight must then
+		// not get the attributes, which may say that the user is logged in.
 		retired.Attributes = proto.Attributes{}
 	}
 	if len(old) > 1 {
@@ -434,11 +458,16 @@ func (r rules) retire(p *plan, old chain, next *proto.Session, t *transition) {
 		}
 		r.end(p, entry, tombstone, proto.Destroyed)
 	case t.isCurrent(old):
-		r.put(p, r.newWrite(own.key, entry, retired, proto.Event{
-			Key: own.key, Cause: proto.Rotated, Version: retired.Version, Previous: own.Changed, User: own.User,
-		}))
+		retired.Repeat = t.repeatOf(own, next)
+		event := eventOf(own.key, own.Session, proto.Rotated)
+		event.Version = retired.Version
+		r.put(p, r.newWrite(own.key, entry, retired, event))
 	case next.Grace != nil && own.isAlias():
 		// A repeated login takes over the alias, without extending the grace period; see issue.
+		if undoes {
+			r.undoLogin(p, old.last(), *end)
+			retired.Repeat = &proto.Repeat{Shown: own.Repeat.Shown, Issued: next.Changed}
+		}
 		end.At, end.Until = own.End.At, own.End.Until
 		r.put(p, r.newWrite(own.key, entry, retired))
 	case own.isTombstone() && !own.replaced():
@@ -449,7 +478,7 @@ func (r rules) retire(p *plan, old chain, next *proto.Session, t *transition) {
 			retired.DeletedBy = resumed
 		}
 		r.put(p, r.newWrite(own.key, entry, retired))
-	case p.startsOver && old.live():
+	case p.startsOver && old.live() && t.switchesUser(old):
 		// Another user logs in from an alias, which logs the previous user out. As in delete, a request that began
 		// before the rotation ends the successor, and a later one only the alias.
 		if t.view.accessTo(own) != mayRead {

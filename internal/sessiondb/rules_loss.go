@@ -21,6 +21,9 @@ func (r rules) lose(req *request, cause error) error {
 	if lost == nil {
 		return cause
 	}
+	if req.isLate(cause) {
+		return r.loseLate(req, lost)
+	}
 	if !r.mayBeServed(req, cause) {
 		return lost
 	}
@@ -102,7 +105,8 @@ func (t *transition) lose(cause error) error {
 
 // unbindsUser reports whether t is the logout of a user whom the session has, or whom the request has read from it.
 func (t *transition) unbindsUser() bool {
-	return t.Unbind && (t.view.record.User != "" || !t.view.origin.hasUser(""))
+	hasUser := t.view.base != nil && t.view.base.Value.User != "" // a late request does not see that user
+	return t.Unbind && (hasUser || t.view.record.User != "" || !t.view.origin.hasUser(""))
 }
 
 // mustEndSession reports whether t is a logout that has to end the session, because unbinding its user has failed with

@@ -64,9 +64,9 @@ func (o origin) predatesUserOf(r *revision) bool { return o.id == r.key.ID && o.
 // deleter returns the DeletedBy of the request's logout.
 func (o origin) deleter() uint64 { return max(o.request, otherRequests) }
 
-// revokedIn reports whether another request has revoked the user that this one has read.
-func (o origin) revokedIn(user *userRecord) bool {
-	return user.revokes(o.userEpoch) && user.RevokedBy != o.request
+// revokedIn reports whether another request has revoked the user that this one has read in an application.
+func (o origin) revokedIn(user *userRecord, application string) bool {
+	return user.revokes(application, o.userEpoch) && user.revocation(application).By != o.request
 }
 
 // loggedOutIn reports whether another request has logged out of the session. records is the chain of o.id.
@@ -88,7 +88,7 @@ func (o origin) loggedOutIn(records chain) bool {
 
 // checkOrigin returns ErrLoggedOut if a login would undo what another request has done since this one read its session.
 // A revocation cannot slip in after the check, because the login also writes the user's record.
-func (t *transition) checkOrigin(read fetched) error {
+func (t *transition) checkOrigin(read fetched, application string) error {
 	o := t.view.origin
 	if o.id == "" || !t.authenticates() {
 		return nil
@@ -105,7 +105,7 @@ func (t *transition) checkOrigin(read fetched) error {
 		return nil
 	}
 	user, _ := t.userNames(read.chain)
-	revoked := user != "" && o.hasUser(user) && o.revokedIn(read.user.Value)
+	revoked := user != "" && o.hasUser(user) && o.revokedIn(read.user.Value, application)
 	if revoked || read.epoch > o.tenantEpoch || o.loggedOutIn(read.origin) {
 		return ErrLoggedOut
 	}

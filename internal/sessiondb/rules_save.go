@@ -28,9 +28,8 @@ import (
 //     since, has written the same attribute. The save then gets a ConflictError (409); see checkPrecedes. It gets
 //     ErrReplaced (409) if it changes the timeouts, comes too late, or the login grants no grace period.
 //     What the request has read must be unchanged in all those records; see rules_validate.go.
-//   - Within ten seconds after the login. The request could be the attacker's, so it sees only the alias and must not
-//     change Ann's session. Nor may it start a new session, whose cookie would overwrite her login in the browser. Its
-//     save gets ErrReplaced (409); see writable.
+//   - Within ten seconds after the login. The request could be the attacker's, so it sees an empty session. It may not
+//     start a new one, whose cookie would overwrite Ann's login in the browser; see rules_late.go.
 //   - Later. The browser has the new cookie by now, so the old one is like any unknown cookie; see forgotten.
 //
 // A page is not refused with these errors, but only loses its changes; see rules_loss.go.

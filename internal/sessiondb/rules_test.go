@@ -39,7 +39,7 @@ func TestRulesForSaveAfterLogin(t *testing.T) {
 		common := commonRules{
 			now: now, earliest: now, shared: now, clock: proto.NewClock(func() time.Time { return now }),
 		}
-		return rules{common, &settings}
+		return rules{commonRules: common, settings: &settings}
 	}
 	setting := func(entry *storedRevision, name string) request {
 		s := view(entry)

@@ -11,7 +11,8 @@ import (
 // This file holds the rules for user records.
 //
 // A user's record lists the user's sessions and has an epoch. A session is valid only while that record has the epoch
-// under which it logged in, so one write revokes them all.
+// under which it logged in, so one write revokes them all. Applications that have a user of the same name share the
+// record. If one of them revokes its user, the record notes that the sessions of the others stay valid.
 //
 // A record that is missing revokes all sessions too, and a new one gets a new epoch. So no session comes back when the
 // store expires the record, and the record has to last only as long as the sessions that it lists. Reads keep those
@@ -26,6 +27,8 @@ const (
 	maxListingSlack = 30 * 24 * time.Hour
 	// listedForever is the ListedUntil of a session without a deadline.
 	listedForever = proto.MaxVersion
+	// maxRevocations limits the applications whose revocations a record keeps apart. One more revokes all sessions.
+	maxRevocations = 64
 )
 
 // userWrite replaces the record of a user.
@@ -35,20 +38,64 @@ type userWrite struct {
 	next *proto.User
 }
 
-// revokes reports whether a session that logged in under epoch is revoked.
-func (u *userRecord) revokes(epoch uint64) bool { return u.lost || u.Epoch != epoch }
+// revocations returns the revocations that still matter, oldest first. The first applies to all applications.
+func (u *userRecord) revocations() []proto.Revocation {
+	if n := len(u.Revocations); n > 0 && u.Revocations[n-1].Epoch == u.Epoch {
+		return u.Revocations
+	}
+	return []proto.Revocation{{Epoch: u.Epoch, By: u.RevokedBy}}
+}
 
-// revoke returns the record that revokes all sessions of a user. by is the origin of the calling request, or zero if
-// that request has not read this user. The caller may log in again afterwards, unless another request has already
-// revoked the user: a thief must not regain that right by revoking once more.
-func (r commonRules) revoke(old *userRecord, by origin) *proto.User {
+// revocation returns the latest revocation of an application's sessions.
+func (u *userRecord) revocation(application string) (latest proto.Revocation) {
+	for _, r := range u.revocations() {
+		if reaches(r.Application, application) {
+			latest = r
+		}
+	}
+	return latest
+}
+
+// reaches reports whether a revocation by one application ends a session of another. A session without an application
+// could be anyone's.
+func reaches(by, of string) bool { return by == "" || of == "" || by == of }
+
+// revokes reports whether an application's session that logged in under epoch is revoked.
+func (u *userRecord) revokes(application string, epoch uint64) bool {
+	if u.lost || epoch > u.Epoch {
+		return true
+	}
+	return epoch < u.Epoch && epoch < u.revocation(application).Epoch
+}
+
+// revokesSession is revokes for the record of a session.
+func (u *userRecord) revokesSession(s *proto.Session) bool {
+	return u.revokes(s.Application, s.UserEpoch)
+}
+
+// revoke returns the record that revokes a user's sessions in an application, or in all if that is empty. by is the
+// origin of the calling request, or zero if that request has not read this user. The caller may log in again
+// afterwards, unless another request has already revoked the user: a thief must not regain that right by revoking once
+// more.
+func (r commonRules) revoke(old *userRecord, application string, by origin) *proto.User {
 	next := old.Clone()
 	next.Epoch = uint64(r.clock.Next(proto.Version(old.Epoch)))
-	next.Sessions = nil
 	next.RevokedBy = 0
-	if !by.revokedIn(old) {
+	if !by.revokedIn(old, application) {
 		next.RevokedBy = by.request
 	}
+	next.Sessions = slices.DeleteFunc(next.Sessions, func(s proto.UserSession) bool {
+		return reaches(application, s.Application)
+	})
+	others := slices.DeleteFunc(slices.Clone(old.revocations()), func(earlier proto.Revocation) bool {
+		return earlier.Application == application
+	})
+	if len(next.Sessions) == 0 || len(others) > maxRevocations {
+		next.Sessions = nil
+		next.Revocations = nil
+		return next
+	}
+	next.Revocations = append(others, proto.Revocation{Application: application, Epoch: next.Epoch, By: next.RevokedBy})
 	return next
 }
 
@@ -75,11 +122,16 @@ func (r rules) toCheck(read fetched, t *transition) []proto.UserSession {
 	if r.settings.MaxSessions > maxExactLimit && !mayRefuse {
 		return nil
 	}
-	others := without(t.othersOf(&read.user.Value.User), read.dead...)
+	others := r.counted(without(t.othersOf(&read.user.Value.User), read.dead...))
 	if len(others) < r.settings.MaxSessions {
 		return nil
 	}
 	return others
+}
+
+// counted returns those of a user's sessions that count towards the limit of a login in the application.
+func (r rules) counted(listed []proto.UserSession) []proto.UserSession {
+	return slices.DeleteFunc(slices.Clone(listed), func(s proto.UserSession) bool { return !r.application.lists(s) })
 }
 
 // eviction names the sessions that a login deletes, because its user has too many.
@@ -157,7 +209,7 @@ func needsRelisting(session *revision) bool {
 // relist amends a plan whose write w needs relisting. It returns ErrGone if the session was revoked. Often another
 // session of the user has already extended the record, so many sessions do not compete for it.
 func (p *plan) relist(w *revisionWrite, known *storedUser) error {
-	if known.Value.revokes(w.Value.UserEpoch) {
+	if known.Value.revokesSession(w.Value.Session) {
 		return ErrGone
 	}
 	user := known.Value.Clone()
@@ -165,13 +217,18 @@ func (p *plan) relist(w *revisionWrite, known *storedUser) error {
 	unlisted := i < 0 // the store may have lost the write that listed the session
 	if unlisted {
 		i = len(user.Sessions)
-		user.Sessions = append(user.Sessions, proto.UserSession{ID: w.Key.ID, Bound: w.Value.LoggedIn()})
+		user.Sessions = append(user.Sessions, listingOf(w.Key.ID, w.Value.Session, w.Value.LoggedIn()))
 	}
 	if cover(user, i, w.Value) || unlisted {
 		p.users = append(p.users, userWrite{w.Value.userKey(), known, user})
 	}
 	w.Encoded = w.Value.Encode()
 	return nil
+}
+
+// listingOf returns the entry of a session on its user's list.
+func listingOf(id string, s *proto.Session, bound time.Time) proto.UserSession {
+	return proto.UserSession{ID: id, Bound: bound, Application: s.Application, IsToken: s.IsToken}
 }
 
 // userDeadline returns until when a user's record is needed, or false if that is forever.

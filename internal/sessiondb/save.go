@@ -57,14 +57,11 @@ func (m *Manager) Update(
 	// Do not expand the attributes. The save may wait for the store or the lock until the cache entry is evicted, and
 	// no budget would then count their memory.
 	load.Lazy = true
+	load.locked = req.Lease != 0
 	req.Change = rememberFailure(change)
 	s, err := m.loadInto(ctx, new(Session), id, load)
 	if err != nil {
 		return nil, m.lose(&request{Login: Login{Request: req}}, err)
-	}
-	// A lock token serves as a proof, because only a request that may save gets the lock. checkLease verifies it.
-	if req.Lease != 0 {
-		s.access = max(s.access, maySave)
 	}
 	req.Visited = load.use().isFirstReturn(s.base.Value) // the load's touch is only best effort
 	saved, v, err := m.save(ctx, s, req)

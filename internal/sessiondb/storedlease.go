@@ -130,7 +130,8 @@ func (k Locker) awaitHead(
 // lockable returns the record that holds the lease for a request with the given ID.
 func (k Locker) lockable(ctx context.Context, id string, level Level, opts LeaseOptions) (*storedRevision, error) {
 	now := k.records.Now()
-	entry, err := k.sessions.fetch(ctx, k.key(id), record.Want{Level: level, After: opts.After, Arrived: now})
+	want := record.Want{Level: level, After: opts.After, Arrived: now}
+	entry, err := k.sessions.fetchFor(ctx, k.application, k.key(id), want)
 	if err != nil {
 		return nil, err
 	}
@@ -272,7 +273,7 @@ func (k Locker) changeLease(
 ) error {
 	ctx = monitor.WithLane(ctx, monitor.ReleaseLane)
 	return record.Retry(ctx, func(level record.Level) error {
-		entry, err := k.sessions.fetch(ctx, key, k.sessions.want(level))
+		entry, err := k.sessions.fetchFor(ctx, k.application, key, k.sessions.want(level))
 		if err != nil {
 			return err
 		}

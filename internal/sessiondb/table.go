@@ -291,7 +291,7 @@ func (t *sessionTable) outdated(entry *storedRevision) bool {
 		return false
 	}
 	user, cached := t.users.table.Peek(r.userKey())
-	return cached && user.Value.revokes(r.UserEpoch)
+	return cached && user.Value.revokesSession(r.Session)
 }
 
 // touchedSince returns the cached revision if only touches separate it from base, and otherwise nil. A request's save

@@ -52,6 +52,8 @@ type UserIndex struct {
 	tenant   string
 	sessions *sessionTable
 	users    *userTable
+
+	application Application
 }
 
 // Device is one live session of a user.
@@ -61,6 +63,8 @@ type Device struct {
 	LoggedIn   time.Time // when the user logged in
 	LastAccess time.Time // see Session.LastAccess
 	Route      string    // the node that last saved the session
+
+	Application string // empty if the session has none
 }
 
 // Devices returns a user's live sessions, oldest first, and prunes expired ones from the list.
@@ -72,6 +76,9 @@ func (u UserIndex) Devices(ctx context.Context, name string) ([]Device, error) {
 	devices := []Device{}
 	var dead []string
 	for _, listed := range known.Value.Sessions {
+		if listed.IsToken || !reaches(u.application.name, listed.Application) {
+			continue
+		}
 		entry, err := u.read(ctx, listed)
 		device := Device{ID: listed.ID, Label: listed.Label, LoggedIn: listed.Bound, LastAccess: listed.Bound}
 		switch {
@@ -81,7 +88,8 @@ func (u UserIndex) Devices(ctx context.Context, name string) ([]Device, error) {
 			dead = append(dead, listed.ID)
 		case err != nil:
 			return nil, err
-		case entry.Value.isLive(): // otherwise it has just been rotated
+		case entry.Value.isLive() && u.application.sees(entry.Value.Session): // a rotation may just have ended the ID
+			device.Application = entry.Value.Application
 			device.LastAccess = view(entry).LastAccess()
 			device.Route = entry.Value.Route
 			devices = append(devices, device)
@@ -90,9 +98,10 @@ func (u UserIndex) Devices(ctx context.Context, name string) ([]Device, error) {
 	return devices, u.users.unlist(ctx, u.key(name), dead...)
 }
 
-// LogoutUser revokes all of a user's sessions across the cluster with a single write, which no quota refuses. For an
-// unknown user it writes nothing. Later logins are not affected. LogoutUser waits up to one second for all live nodes
-// to confirm, and returns the names of those that did not; see [Manager.Delete].
+// LogoutUser revokes a user's sessions and remember tokens across the cluster with a single write, which no quota
+// refuses. It spares only those of other applications. For an unknown user it writes nothing. Later logins are not
+// affected. LogoutUser waits up to one second for all live nodes to confirm, and returns the names of those that did
+// not; see [Manager.Delete].
 func (u UserIndex) LogoutUser(ctx context.Context, name string) (unconfirmed []string, err error) {
 	return u.LogoutUserFor(ctx, name, "")
 }
@@ -117,7 +126,7 @@ func (u UserIndex) LogoutUserFor(ctx context.Context, name, proof string) (uncon
 		if attempts > starvedAfter {
 			return nil
 		}
-		return u.sessions.rules().revoke(old, caller)
+		return u.sessions.rules().revoke(old, u.application.name, caller)
 	})
 	if errors.Is(err, store.ErrNoSpace) || err == nil && attempts > starvedAfter {
 		version = 0

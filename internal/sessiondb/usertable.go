@@ -78,10 +78,13 @@ func (u *userRecord) Versions() (version, changed proto.Version) { return u.Vers
 // Size implements record.Value.
 func (u *userRecord) Size() int {
 	// TestLoggedInSessionMemory compares the result with the heap.
-	const structs, perSession = 64, 80
+	const structs, perSession, perRevocation = 96, 96, 32
 	size := structs + perSession*cap(u.Sessions)
 	for _, s := range u.Sessions {
-		size += len(s.ID) + len(s.Label)
+		size += len(s.ID) + len(s.Label) + len(s.Application)
+	}
+	for _, r := range u.Revocations {
+		size += perRevocation + len(r.Application)
 	}
 	return size
 }
@@ -105,7 +108,7 @@ func (t *userTable) revoker(ctx context.Context, r *revision, want record.Want) 
 	}
 	user, err := t.get(ctx, r.userKey(), record.Want{Level: want.Level, Arrived: want.Arrived})
 	switch {
-	case err != nil || !user.Value.revokes(r.UserEpoch):
+	case err != nil || !user.Value.revokesSession(r.Session):
 		return nil, err
 	case want.Level != Latest: // the cached record may be older than the session's login, so ask the store
 		return t.revoker(ctx, r, record.Want{Level: Latest})

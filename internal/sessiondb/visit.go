@@ -126,11 +126,10 @@ func (m *Manager) Outdated(s *Session, token Token, level Level) bool {
 	return moved || level != Local && token.Version > s.Version()
 }
 
-// CheckNotReplaced returns ErrReplaced, as Commit would, if s must not be created: a login has replaced the ID in its
-// [Draft.Replaces], and the cookie of s would overwrite that of the login. began is as in LoadOptions.
-func (m *Manager) CheckNotReplaced(ctx context.Context, s *Session, began proto.Version, response Response) error {
-	req := &request{view: s.fork().state}
-	req.Response = response
+// CheckNotReplaced returns ErrReplaced, as a Commit with save would, if s must not be created: a login has replaced the
+// ID in its [Draft.Replaces], and the cookie of s would overwrite that of the login. began is as in LoadOptions.
+func (m *Manager) CheckNotReplaced(ctx context.Context, s *Session, began proto.Version, save Request) error {
+	req := &request{Login: Login{Request: save}, view: s.fork().state}
 	old, err := m.Load(ctx, req.view.draft.Replaces, LoadOptions{Passive: true, Lazy: true, Began: began})
 	if errors.Is(err, ErrReplaced) || (err == nil && old.UnderOldID()) { // a locked path sees no session in an alias
 		return m.lose(req, ErrReplaced)

@@ -168,8 +168,8 @@ func superseded(written *revision) *storedRevision {
 	return &storedRevision{Value: r}
 }
 
-// rewrite replaces base with next, which has the same content: only its access time, route or lease may differ. It
-// returns store.ErrConflict if base is not current.
+// rewrite replaces base with next, which has the same content: only its access time, route, lease or remember token
+// may differ. It returns store.ErrConflict if base is not current.
 func (t *sessionTable) rewrite(
 	ctx context.Context, base *storedRevision, next *proto.Session, notification proto.Notification,
 ) (*storedRevision, error) {

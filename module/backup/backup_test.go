@@ -104,7 +104,8 @@ func (basicDriver) String() string { return "basic:" }
 func TestScheduledBackupsNeedSnapshots(t *testing.T) {
 	t.Chdir(t.TempDir())
 	_, err := klatch.Open(klatch.Config{
-		Store: "basic:", Settings: map[string]string{"backup.dir": "backups"},
+		Application: "default",
+		Store:       "basic:", Settings: map[string]string{"backup.dir": "backups"},
 		Servers: server.New(server.Options{Modules: []server.Module{New()}}),
 	})
 	if !errors.Is(err, config.ErrInvalid) || !strings.Contains(err.Error(), "no snapshots") {

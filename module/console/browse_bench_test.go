@@ -35,7 +35,8 @@ func BenchmarkBrowse(b *testing.B) {
 	seedSessions(b, path, count)
 	servers := server.New(server.Options{Modules: []server.Module{New()}})
 	node, err := klatch.Open(klatch.Config{
-		Name: "n1", Store: "sqlite:" + path, Servers: servers, Logger: slog.New(slog.DiscardHandler),
+		Application: "default",
+		Name:        "n1", Store: "sqlite:" + path, Servers: servers, Logger: slog.New(slog.DiscardHandler),
 		Settings: map[string]string{"http": "127.0.0.1:0", "admin": "127.0.0.1:0"},
 	})
 	if err != nil {

@@ -30,7 +30,8 @@ func TestFirstNodeWithConsoleCountsSessions(t *testing.T) {
 			opts.Modules = []server.Module{module.Factory(func() module.Module { return c })}
 		}
 		opened, err := klatch.Open(klatch.Config{
-			Name: name, Store: url, Gossip: "127.0.0.1:0", Servers: server.New(opts),
+			Application: "default",
+			Name:        name, Store: url, Gossip: "127.0.0.1:0", Servers: server.New(opts),
 			Settings: map[string]string{"admin": "127.0.0.1:0"}, Logger: slog.New(slog.DiscardHandler),
 		})
 		if err != nil {

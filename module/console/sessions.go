@@ -26,16 +26,36 @@ type sessionsPage struct {
 	Cursor  string // of this page; empty on the first
 	User    string // the user filter
 	NoMatch bool   // the search text is neither a session nor a user, and must not be shown
+
+	Application string // the application filter
 }
 
-func listSessions(r page.Request) (any, error) {
+// sessionsOf returns the selected tenant's sessions, or only those of the application in the query.
+func sessionsOf(r page.Request) (*sessiondb.Manager, error) {
 	tenant, err := r.Tenant()
 	if err != nil {
 		return nil, err
 	}
+	name := r.Query.Get("application")
+	if name == "" {
+		return &tenant.Sessions, nil
+	}
+	application, err := sessiondb.NewApplication(name)
+	if err != nil {
+		return nil, page.BadInput(err)
+	}
+	return tenant.Sessions.For(application), nil
+}
+
+func listSessions(r page.Request) (any, error) {
+	sessions, err := sessionsOf(r)
+	if err != nil {
+		return nil, err
+	}
 	shown := sessionsPage{Cursor: r.Query.Get("cursor"), User: r.Query.Get("user")}
+	shown.Application = sessions.Application().Name()
 	paging := pager.Paging{Cursor: shown.Cursor}
-	shown.Page, err = admin.ListSessions(r.Context(), tenant, sessiondb.Filter{User: shown.User}, paging)
+	shown.Page, err = admin.ListSessions(r.Context(), sessions, sessiondb.Filter{User: shown.User}, paging)
 	return shown, err
 }
 
@@ -128,13 +148,25 @@ func endSessions(r page.Request) (page.Plan, error) {
 	case user == "":
 		return page.Plan{}, errors.New("specify a user")
 	}
-	return page.Plan{
-		Title:   fmt.Sprintf("Log out %.64q everywhere?", user),
-		Text:    "All sessions of this user end on all nodes. Changes that were not saved are lost.",
+	sessions, err := sessionsOf(r)
+	if err != nil {
+		return page.Plan{}, err
+	}
+	p := page.Plan{
+		Title: fmt.Sprintf("Log out %.64q everywhere?", user),
+		Text: "All sessions of this user end, in all applications and on all nodes. " +
+			"Changes that were not saved are lost.",
 		Do:      "Log out everywhere",
 		Subject: fmt.Sprintf("all sessions of %.256q", user),
-		Run:     func() (string, error) { return r.Receipt(tenant.Sessions.Users().LogoutUser(r.Context(), user)) },
-	}, nil
+		Run:     func() (string, error) { return r.Receipt(sessions.Users().LogoutUser(r.Context(), user)) },
+	}
+	if name := sessions.Application().Name(); name != "" {
+		p.Title = fmt.Sprintf("Log out %.64q everywhere in %.64q?", user, name)
+		p.Text = "This user's sessions in this application end on all nodes, and so do those without an application. " +
+			"Changes that were not saved are lost."
+		p.Subject += fmt.Sprintf(" in %.256q", name)
+	}
+	return p, nil
 }
 
 // logoutAll ends all sessions of the selected tenant.

@@ -27,7 +27,7 @@ func listUsers(r page.Request) (any, error) {
 		return nil, err
 	}
 	shown := usersPage{Cursor: r.Query.Get("cursor"), Prefix: r.Query.Get("prefix")}
-	shown.Page, err = admin.ListUsers(r.Context(), tenant, shown.Prefix, pager.Paging{Cursor: shown.Cursor})
+	shown.Page, err = admin.ListUsers(r.Context(), &tenant.Sessions, shown.Prefix, pager.Paging{Cursor: shown.Cursor})
 	return shown, err
 }
 
@@ -49,7 +49,7 @@ func findUsers(r page.Request) (any, error) {
 
 // matchUsers returns the URL of the list of the users whose names start with text, or "" if there are none.
 func matchUsers(r page.Request, tenant *node.Tenant, text string) (string, error) {
-	found, err := admin.ListUsers(r.Context(), tenant, text, pager.Paging{Limit: 1})
+	found, err := admin.ListUsers(r.Context(), &tenant.Sessions, text, pager.Paging{Limit: 1})
 	// Further pages also prove that text is the start of a name, unless they hold hashed names.
 	more := found.Next != "" && proto.NewKey(tenant.Space, proto.KindUser, text).ID == text
 	if text != "" && len(found.Items) == 0 && !more {

@@ -94,10 +94,12 @@ func (s *Store) find(r *http.Request, name string) (*sessions.Session, error) {
 	made.Options = &options
 	made.IsNew = true
 	tokens, unreadable := s.tokens(r, name)
-	for _, token := range tokens {
+	for i, token := range tokens {
 		known, err := s.load(r, token)
 		switch {
 		case errors.Is(err, session.ErrNotFound):
+			continue
+		case err == nil && known.session.Hidden() && i+1 < len(tokens): // the next cookie may be that of the login
 			continue
 		case err != nil:
 			err = fmt.Errorf("loading the session: %w", err)
@@ -107,7 +109,7 @@ func (s *Store) find(r *http.Request, name string) (*sessions.Session, error) {
 		made.ID = known.session.ID()
 		s.views.put(made, known)
 		err = known.read(made.Values)
-		made.IsNew = err != nil
+		made.IsNew = err != nil || known.session.Hidden()
 		s.noteUser(known, made.Values)
 		return made, err
 	}
@@ -124,6 +126,11 @@ func (s *Store) load(r *http.Request, token sessiondb.Token) (*view, error) {
 		return nil, tenant.TenantErr
 	}
 	loaded, err := tenant.DB.Load(r.Context(), token.Secret.ID(), sessiondb.LoadOptions{After: token.Version})
+	if errors.Is(err, sessiondb.ErrReplaced) {
+		// A login has just replaced this cookie. The request gets an empty view that only a login can save, because the
+		// cookie of a new session would overwrite the login's.
+		loaded, err = tenant.DB.LoadCookie(r.Context(), new(sessiondb.Session), token, sessiondb.LoadOptions{})
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -48,6 +48,7 @@ func (v *view) save(ctx context.Context, db *sessiondb.Manager, req sessiondb.Re
 	if user == v.user && !renew {
 		return db.Commit(ctx, v.session, req)
 	}
+	renew = renew || v.session.Hidden() // a login cannot keep an ID that has been replaced
 	if user != v.user && v.session.User() != "" {
 		// The user changes, so replace all stored values with this request's. A value that a concurrent request has
 		// saved for the previous user must not reach the next user.

@@ -48,7 +48,8 @@ func newOperator(t *testing.T) *operator {
 	for i := range o.servers {
 		o.servers[i] = newServers(origin.URL)
 		node, err := klatch.Open(klatch.Config{
-			Name: fmt.Sprint("n", i+1), Store: o.store, Gossip: "127.0.0.1:0", Servers: o.servers[i],
+			Application: "default",
+			Name:        fmt.Sprint("n", i+1), Store: o.store, Gossip: "127.0.0.1:0", Servers: o.servers[i],
 			Logger: o.logs.Logger(slog.LevelDebug), Settings: map[string]string{"redis.listen": "127.0.0.1:0"},
 		})
 		if err != nil {

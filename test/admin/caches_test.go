@@ -28,7 +28,8 @@ func newShop(t *testing.T) *shop {
 	load := func(context.Context, string) (int64, error) { return s.database.Load(), nil }
 	for i := range 3 {
 		node, err := klatch.Open(klatch.Config{
-			Name: fmt.Sprint("program", i), Store: s.store, Gossip: "127.0.0.1:0",
+			Application: "default",
+			Name:        fmt.Sprint("program", i), Store: s.store, Gossip: "127.0.0.1:0",
 			Logger: slog.New(slog.DiscardHandler),
 		})
 		if err != nil {

@@ -45,7 +45,8 @@ func TestConflictsOfAnyNodeAreListed(t *testing.T) {
 	o.page("GET /conflicts", "No recent conflicts")
 	var log bytes.Buffer
 	program, err := klatch.Open(klatch.Config{
-		Name: "program", Store: o.store, Gossip: "127.0.0.1:0", Logger: slog.New(slog.NewTextHandler(&log, nil)),
+		Application: "default",
+		Name:        "program", Store: o.store, Gossip: "127.0.0.1:0", Logger: slog.New(slog.NewTextHandler(&log, nil)),
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -83,7 +83,8 @@ func (s *servers) admin() http.Handler {
 // open starts a node with the servers, and closes it when the test ends.
 func (s *servers) open(t *testing.T, store string) *klatch.Node {
 	node, err := klatch.Open(klatch.Config{
-		Name: "n1", Store: store, Servers: s, Logger: slog.New(slog.DiscardHandler),
+		Application: "default",
+		Name:        "n1", Store: store, Servers: s, Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		t.Fatal(err)

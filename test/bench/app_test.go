@@ -74,7 +74,9 @@ func serveWithKlatch(flags []string) {
 	delete(settings, "store")
 	address := settings["app"]
 	delete(settings, "app")
-	node, err := klatch.Open(klatch.Config{Settings: settings, Servers: server.New(server.Options{})})
+	node, err := klatch.Open(klatch.Config{
+		Application: "default", Settings: settings, Servers: server.New(server.Options{}),
+	})
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -61,7 +61,8 @@ func (s *site) start(name, gossip string) (node *klatch.Node, logPath string) {
 	noError(s.T, err)
 	url := strings.Replace(s.servers.URL(), "://", "://Administrator:password@", 1)
 	node, err = klatch.Open(klatch.Config{
-		Name: name, Gossip: gossip, Store: url + "?start-wait=20s" + inCollection,
+		Application: "default",
+		Name:        name, Gossip: gossip, Store: url + "?start-wait=20s" + inCollection,
 		Logger: slog.New(slog.NewTextHandler(log, nil)),
 	})
 	noError(s.T, err)

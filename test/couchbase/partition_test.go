@@ -171,7 +171,7 @@ func TestPartitionedNodeRevivesNoSession(t *testing.T) {
 func openNodeAs(t *testing.T, cluster *cbnode.Cluster, user string) *klatch.Node {
 	t.Helper()
 	url := strings.Replace(cluster.URL(), "://", "://"+user+":password@", 1)
-	node, err := klatch.Open(klatch.Config{Store: url, Gossip: "off"})
+	node, err := klatch.Open(klatch.Config{Application: "default", Store: url, Gossip: "off"})
 	if err != nil {
 		t.Fatal(err)
 	}

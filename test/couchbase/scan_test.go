@@ -231,7 +231,7 @@ func TestScanResolvesTransactions(t *testing.T) {
 func openKlatch(t *testing.T, on *cbnode.Cluster, settings map[string]string) *klatch.Node {
 	t.Helper()
 	url := strings.Replace(on.URL(), "://", "://Administrator:password@", 1) + "?" + slowMachine
-	node, err := klatch.Open(klatch.Config{Store: url, Gossip: "off", Settings: settings})
+	node, err := klatch.Open(klatch.Config{Application: "default", Store: url, Gossip: "off", Settings: settings})
 	if err != nil {
 		t.Fatal(err)
 	}

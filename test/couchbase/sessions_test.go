@@ -45,7 +45,7 @@ type cluster []*klatch.Node
 func startCluster(t *testing.T, url string) (c cluster) {
 	t.Cleanup(func() { c.close(t) })
 	for range 3 {
-		node, err := klatch.Open(klatch.Config{Store: url})
+		node, err := klatch.Open(klatch.Config{Application: "default", Store: url})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -50,7 +50,9 @@ func Serve(file, address, gossip, seed string) error {
 	store.Register("measured", func(string) (store.Connector, error) {
 		return connector{inner.(store.LocalConnector), s}, nil
 	})
-	node, err := klatch.Open(klatch.Config{Store: "measured:" + file, Gossip: gossip, Join: []string{seed}})
+	node, err := klatch.Open(klatch.Config{
+		Application: "default", Store: "measured:" + file, Gossip: gossip, Join: []string{seed},
+	})
 	if err != nil {
 		return err
 	}

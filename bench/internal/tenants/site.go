@@ -46,7 +46,8 @@ func startSite(r *loadgen.Runner, store string, join []string, handlers ...int) 
 		settings["host"] = "localhost" // reject the hosts of unknown tenants
 	}
 	node, err := klatch.Open(klatch.Config{
-		Store: store, Join: join, Gossip: gossip, Idle: time.Hour, Settings: settings,
+		Application: "default",
+		Store:       store, Join: join, Gossip: gossip, Idle: time.Hour, Settings: settings,
 		Servers: server.New(server.Options{}), Logger: slog.New(slog.DiscardHandler),
 	})
 	r.Check(err)

@@ -38,6 +38,7 @@ func Start(t testing.TB, m server.Module, cfg klatch.Config) *Node {
 	cfg.Name = cmp.Or(cfg.Name, "n1")
 	cfg.Store = cmp.Or(cfg.Store, "memory:")
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	cfg.Application = "default"
 	opened, err := klatch.Open(cfg)
 	if err != nil {
 		t.Fatal(err)

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
@@ -30,6 +31,7 @@ func main() {
 	if err := json.Unmarshal([]byte(os.Getenv("SETTINGS")), &config.Settings); err != nil {
 		log.Fatal(err)
 	}
+	config.Application = cmp.Or(os.Getenv("APPLICATION"), "default")
 	node, err := klatch.Open(config)
 	if err != nil {
 		log.Fatal(err)

@@ -39,9 +39,9 @@ const ttl = time.Hour
 func startKlatch(b *testing.B, s source) cache {
 	ctx := b.Context()
 	store, gossip := testcluster.SQLite(b), testkit.ReserveAddress(b)
-	first := must(klatch.Open(klatch.Config{Store: store, Gossip: gossip}))
+	first := must(klatch.Open(klatch.Config{Application: "default", Store: store, Gossip: gossip}))
 	b.Cleanup(func() { check(first.Close()) })
-	second := must(klatch.Open(klatch.Config{Store: store, Join: []string{gossip}}))
+	second := must(klatch.Open(klatch.Config{Application: "default", Store: store, Join: []string{gossip}}))
 	b.Cleanup(func() { check(second.Close()) })
 	testkit.WaitFor(b, testcluster.Timeout, "ready nodes", func() bool { return first.Ready() && second.Ready() })
 	load := func(_ context.Context, key string) (int64, error) { return s.version(key), nil }

@@ -38,7 +38,8 @@ func main() {
 	}
 	servers := server.New(server.Options{Modules: []server.Module{redis.New(), backup.New()}})
 	node, err := klatch.Open(klatch.Config{
-		Settings: settings, Servers: servers, Logger: slog.Default(),
+		Application: "default",
+		Settings:    settings, Servers: servers, Logger: slog.Default(),
 	})
 	if err != nil {
 		log.Fatal(err)

@@ -1,0 +1,173 @@
+package sessiondb
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"klatch/internal/record"
+	"klatch/proto"
+)
+
+// A "remember me" cookie logs its browser in again once the session has expired. Frameworks check only its signature,
+// so it would also undo every logout. A client therefore ties the cookie to a remember token, and believes it only
+// while that token lives.
+//
+// A token is stored as an empty session of its user, so a revocation ends it like any other. No application sees it as
+// a session. The sessions of its device name it in RememberToken, and whatever logs one of them out ends the token
+// first: in the other order, a request in between would be logged in again.
+
+const (
+	// tokenMark starts the secret of a token, so that nodes that do not know tokens accept none as a cookie.
+	tokenMark = "\x01"
+	// duplicateWindow is how long after a login by token its session may be a duplicate; see Manager.mayBeDuplicate.
+	duplicateWindow = 10 * time.Second
+)
+
+// tokens returns a manager for the remember tokens of m's application. They have a limit of their own for each user.
+func (m *Manager) tokens() *Manager {
+	other := *m
+	other.application.tokens = true
+	other.settings.MaxSessions = max(m.settings.MaxSessions, defaultMaxSessions)
+	other.settings.OverLimit = DropOldest
+	return &other
+}
+
+func tokenID(token Secret) string { return (tokenMark + token).ID() }
+
+// Remembered returns the user and the idle timeout of a remember token, and restarts that timeout. It returns
+// ErrNotFound if the token has ended, or a store error.
+func (m *Manager) Remembered(ctx context.Context, token Secret) (user string, idle time.Duration, err error) {
+	s, err := m.tokens().Load(ctx, tokenID(token), LoadOptions{Level: Latest})
+	if err != nil {
+		return "", 0, err
+	}
+	return s.User(), s.Idle(), nil
+}
+
+// Forget ends a remember token. It is not an error if there is none.
+func (m *Manager) Forget(ctx context.Context, token Secret) error {
+	return m.endToken(ctx, tokenID(token))
+}
+
+// endToken ends the token with the given ID, unless that is empty.
+func (m *Manager) endToken(ctx context.Context, id string) error {
+	if id == "" {
+		return nil
+	}
+	_, err := m.For(Application{}).tokens().Delete(record.WithoutOperation(ctx), id)
+	return err
+}
+
+// IssueToken creates a remember token for the user of a session, in place of the session's previous token. proof is as
+// in LoadOptions. IssueToken is idempotent. It returns ErrGone if the session has ended or has no user, and otherwise
+// the errors of Create.
+func (m *Manager) IssueToken(ctx context.Context, id, proof string, token Secret, idle time.Duration) error {
+	owner, err := m.loggedIn(ctx, id, proof, Latest)
+	if err != nil {
+		return err
+	}
+	tokens := m.tokens()
+	tokens.application.name = cmp.Or(m.application.name, owner.Value.Application)
+	draft := Draft{Secret: tokenMark + token, Request: id, User: owner.Value.User, Idle: idle, Absolute: Never}
+	if _, err := tokens.Create(ctx, draft); err != nil {
+		return err
+	}
+	// If this fails, the token stays unlinked, but no browser gets its cookie.
+	return m.link(ctx, id, proof, owner.Value.User, tokenID(token))
+}
+
+// UseToken links a session to the remember token that has just logged it in. If the token has ended since the request
+// checked it, that login has undone a logout. UseToken then ends the session, and returns ErrLoggedOut. The other
+// errors are those of IssueToken.
+func (m *Manager) UseToken(ctx context.Context, id, proof string, token Secret) error {
+	owner, err := m.loggedIn(ctx, id, proof, Latest)
+	if err != nil {
+		return err
+	}
+	user, _, err := m.Remembered(ctx, token)
+	if user == owner.Value.User {
+		return m.link(ctx, id, proof, user, tokenID(token))
+	}
+	if err != nil && !errors.Is(err, ErrNotFound) {
+		return err
+	}
+	_, err = m.DeleteWith(ctx, id, DeleteOptions{Proof: proof})
+	return cmp.Or(err, ErrLoggedOut)
+}
+
+// loggedIn returns the live record of a session that has a user, and to which the request may save.
+func (m *Manager) loggedIn(ctx context.Context, id, proof string, level Level) (*storedRevision, error) {
+	read, err := m.readChain(ctx, id, level)
+	if err != nil {
+		return nil, goneIfNotFound(err)
+	}
+	now := m.Now()
+	if err := read.chain.writable(m.sessions.accessTo(read.chain[0].Value, m.Begin(now), proof), now); err != nil {
+		return nil, err
+	}
+	if live := read.chain.last(); live.Value.User != "" {
+		return live, nil
+	}
+	return nil, fmt.Errorf("%w: it has no user", ErrGone)
+}
+
+// link makes a session of user name a token. That is no change of the session, so it conflicts with no request.
+func (m *Manager) link(ctx context.Context, id, proof, user, token string) error {
+	return record.Retry(ctx, func(Level) error {
+		entry, err := m.loggedIn(ctx, id, proof, Latest)
+		switch {
+		case err != nil:
+			return err
+		case entry.Value.User != user:
+			return errUserChanged
+		case entry.Value.RememberToken == token:
+			return nil
+		}
+		if err := m.endToken(ctx, entry.Value.RememberToken); err != nil {
+			return err
+		}
+		next := m.rules().nextRecord(entry)
+		next.RememberToken = token
+		_, err = m.sessions.rewrite(ctx, entry, next, proto.Touched{Key: entry.Value.key, Version: next.Version})
+		return err
+	})
+}
+
+// endTokenBeforeDelete ends the token of the session that d is about to end.
+func (m *Manager) endTokenBeforeDelete(ctx context.Context, read fetched, d deletion) error {
+	last := read.chain.last().Value
+	if last.RememberToken == "" || !last.isLive() {
+		return nil
+	}
+	p, _ := m.rules().delete(read, d) // the caller gets any refusal from its own call
+	if len(p.sessions) == 0 || p.sessions[0].Key != last.key || (d.evicts && m.mayBeDuplicate(ctx, last)) {
+		return nil
+	}
+	return m.endToken(ctx, last.RememberToken)
+}
+
+// mayBeDuplicate reports whether a token has only just logged a session in. A browser that restores three tabs logs in
+// three times. If the limit per user then evicts two of those sessions, the third must keep the token.
+func (m *Manager) mayBeDuplicate(ctx context.Context, session *revision) bool {
+	if m.Now().Sub(session.LoggedIn()) > duplicateWindow {
+		return false
+	}
+	token, err := m.sessions.read(ctx, m.key(session.RememberToken), record.Session)
+	return err == nil && token.Value.Created.Before(session.LoggedIn())
+}
+
+// endTokenBeforeTransition ends the token of the session whose user t is about to log out.
+func (m *Manager) endTokenBeforeTransition(ctx context.Context, old chain, t *transition) error {
+	if len(old) == 0 || !old.live() {
+		return nil
+	}
+	last := old.last().Value
+	reaches := old[0].Value.isLive() || t.view.accessTo(old[0].Value) != mayRead
+	if reaches && (t.Unbind || (t.User != "" && t.User != last.User)) {
+		return m.endToken(ctx, last.RememberToken)
+	}
+	return nil
+}

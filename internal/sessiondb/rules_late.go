@@ -1,0 +1,132 @@
+package sessiondb
+
+import (
+	"cmp"
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+
+	"klatch/proto"
+)
+
+// This file holds the rules for a late request: one that begins within ten seconds after its ID was replaced.
+//
+// Mallory has a voucher, logs in, and spends it. If his old cookie still showed the voucher, he could spend it again.
+// So a late request sees an empty session, as on a stock store. But it may also be Ann's other tab, and the cookie of a
+// new session would overwrite her login. So it saves nothing, unless it logs in.
+//
+// Some stock stores keep the ID at a login, and klatch replaces it unasked; see [Login.Automatic]. On those stores, the
+// second request of a double click passes its CSRF check, and keeps the guest's cart. A [proto.Repeat] in the alias
+// allows both.
+
+// maxShown limits the attributes that a late request can see.
+const maxShown = 32
+
+// isCSRFToken reports whether an attribute has the kind of name that CSRF libraries give their tokens, such as
+// csrf_token, _csrfSecret or XSRF-TOKEN. A late request gains nothing from a token: its session is empty.
+func isCSRFToken(name string) bool {
+	name = strings.ToLower(name)
+	return strings.Contains(name, "csrf") || strings.Contains(name, "xsrf")
+}
+
+// repeatOf returns the Repeat for the alias that t makes of own, or nil. next is the session that t issues.
+func (t *transition) repeatOf(own *revision, next *proto.Session) *proto.Repeat {
+	if !t.Automatic || own.User != "" || next.Grace == nil {
+		return nil
+	}
+	repeat := &proto.Repeat{Issued: next.Changed}
+	for name := range own.Attributes.Sizes() {
+		if len(repeat.Shown) < maxShown && (isCSRFToken(name) || slices.Contains(t.CSRF, name)) {
+			repeat.Shown = append(repeat.Shown, name)
+		}
+	}
+	return repeat
+}
+
+// shownOf returns the attributes of an alias that a late request sees.
+func shownOf(alias *revision) proto.Attributes {
+	shown := map[string]Value{}
+	for _, name := range alias.Repeat.Shown {
+		if value, exists := alias.Attributes.Get(name); exists {
+			shown[name] = value
+		}
+	}
+	return proto.Attributes{}.With(shown, nil)
+}
+
+// repeatsLogin reports whether t logs the same user in a second time from the old ID.
+func (t *transition) repeatsLogin(old chain) bool {
+	sameUser := len(old) == 2 && old.live() && t.User != "" && t.User == old.last().Value.User
+	return sameUser && t.view.base != nil && !t.LogoutOthers
+}
+
+// undoesLogin reports whether t is a late login that takes the place of the first. It continues from the guest's
+// attributes, and ends the first login's session, so that a voucher is never in two sessions. That is possible only if
+// the first login has used up none of those attributes, and no request has changed its session since.
+func (r rules) undoesLogin(old chain, t *transition) bool {
+	if !t.repeatsLogin(old) {
+		return false
+	}
+	alias, first := old[0].Value, old[1].Value
+	if t.view.accessTo(alias) != mayRead || alias.Repeat == nil {
+		return false
+	}
+	if first.Changed != alias.Repeat.Issued || first.Lease != nil {
+		return false
+	}
+	for name := range alias.Attributes.Differences(first.Attributes) {
+		if alias.Attributes.Has(name) && !r.settings.isIndependent(name) && !slices.Contains(alias.Repeat.Shown, name) {
+			return false
+		}
+	}
+	return true
+}
+
+// undoLogin ends the session of the first login; see undoesLogin. Its tombstone names the second login's session, so
+// that a request with the first login's cookie is late too.
+func (r rules) undoLogin(p *plan, first *storedRevision, end proto.End) {
+	end.Deleted = true
+	tombstone := r.tombstone(first.Value)
+	tombstone.End = &end
+	r.end(p, first, tombstone, proto.Destroyed)
+	r.confirm(p, first.Value.key)
+}
+
+// isLate reports whether a save has failed with cause because its request is late.
+func (req *request) isLate(cause error) bool {
+	sawNothing := req.view.base == nil || (req.view.hidden && req.view.access == mayRead)
+	return sawNothing && errors.Is(cause, ErrReplaced)
+}
+
+// loseLate is like lose for a late request, whose refusal is lost. Middleware writes to any empty session, such as a
+// CSRF token. That is dropped. An action that reports success and has set anything else is refused.
+func (r rules) loseLate(req *request, lost *RaceError) error {
+	if cmp.Or(req.Conflict, r.settings.Conflict) == Strict {
+		return lost
+	}
+	seen := &proto.Session{Attributes: req.view.record.Attributes}
+	made, err := req.editOf(seen)
+	if err != nil {
+		return lost
+	}
+	snapshot, _ := req.snapshot()
+	snapshot.Attributes = seen.Attributes
+	var changed []string
+	for name := range newComparison(r.settings, snapshot, made, seen).modified {
+		if !isCSRFToken(name) && !seen.Attributes.Has(name) {
+			changed = append(changed, name)
+		}
+	}
+	response := req.Response
+	isAction := response.Method != "" && !response.hasSafeMethod()
+	if len(changed) > 0 && isAction && response.Status < http.StatusBadRequest {
+		if snapshot.VersionOnly && req.view.base != nil { // the status comes with the whole snapshot
+			return ErrOutdated
+		}
+		return lost
+	}
+	lost.Outcome = Dropped
+	lost.unlisted = len(changed) == 0
+	return lost
+}
