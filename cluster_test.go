@@ -64,6 +64,7 @@ func members(n *Node) []string { return cluster.Ready(nodeOf(n).Peers()) }
 
 // openOn is like Open, but the node gossips on a simulated network.
 func openOn(transport *netsim.Transport, config Config) (*Node, error) {
+	config.Application = "shop"
 	settings, err := nodeConfig(&config)
 	if err != nil {
 		return nil, err
@@ -219,7 +220,7 @@ func TestOpenFormsAClusterFromOneURL(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Chdir(t.TempDir())
-	config := Config{Store: url + "&user=" + user}
+	config := Config{Application: "shop", Store: url + "&user=" + user}
 	all := make([]*Node, 3)
 	var opening sync.WaitGroup
 	for i := range all {

@@ -16,7 +16,7 @@ import (
 func TestNodeWithATakenNameTellsItsProgram(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		config := Config{
-			Name: "web", Gossip: "off", Logger: slog.New(slog.DiscardHandler),
+			Application: "shop", Name: "web", Gossip: "off", Logger: slog.New(slog.DiscardHandler),
 			Store: simstore.URL(t, storeLink{fake.NewStore(memory.New(memory.Options{}))}),
 		}
 		first := open(t, config)

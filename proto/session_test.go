@@ -168,8 +168,10 @@ func TestUserRoundTrip(t *testing.T) {
 	want := &User{
 		Version: 12, Epoch: 3, RevokedBy: 4,
 		Sessions: []UserSession{
-			{ID: "a", Label: "phone", Bound: time.UnixMilli(1_700_000_000_000)}, {ID: "b", Bound: time.UnixMilli(0)},
+			{ID: "a", Label: "phone", Bound: time.UnixMilli(1_700_000_000_000)},
+			{ID: "b", Bound: time.UnixMilli(0), Application: "shop", IsToken: true},
 		},
+		Revocations: []Revocation{{Epoch: 1}, {Application: "wiki", Epoch: 3, By: 4}},
 	}
 	got, err := DecodeUser(want.Encode())
 	if err != nil {

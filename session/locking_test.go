@@ -400,8 +400,8 @@ func TestLockErrors(t *testing.T) {
 		fixated := s.Token().Cookie()
 		n.rotate(0, s)
 		visit(n.all[0], fixated, func(_ http.ResponseWriter, r *http.Request) {
-			if err := From(r).Lock(r.Context()); !errors.Is(err, ErrGone) || From(r).String("x") != "0" {
-				t.Errorf("Lock() with the pre-login cookie = %v, want ErrGone and the old state", err)
+			if err := From(r).Lock(r.Context()); !errors.Is(err, ErrGone) || From(r).Has("x") {
+				t.Errorf("Lock() with the pre-login cookie = %v, want ErrGone and an empty session", err)
 			}
 		})
 	})

@@ -162,7 +162,7 @@ func testReplacedCookie(t *testing.T, prepare func(*Current) error) {
 			})
 		}
 		var waiting sync.WaitGroup
-		n.request(1, old, func(s *Current) error {
+		first := n.request(1, old, func(s *Current) error {
 			waiting.Go(spend)
 			time.Sleep(time.Millisecond)
 			return loginAnn(s)
@@ -170,6 +170,7 @@ func testReplacedCookie(t *testing.T, prepare func(*Current) error) {
 		waiting.Wait()
 		time.Sleep(time.Millisecond)
 		spend()
+		n.request(0, first, func(s *Current) error { s.Delete("cart"); return nil })
 		repeated := n.request(2, old, loginAnn)
 		n.expectContent(n.load(0, idOf(repeated)), nil)
 	})

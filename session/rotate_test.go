@@ -256,20 +256,21 @@ func TestRotateIsNotOverwrittenByWaiter(t *testing.T) {
 
 func TestLoginConcurrent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		// On a locked path, only the first login sees the session.
+		// On a locked path, only one login ends up with the values.
 		for locking, wantCarts := range map[sessiondb.Locking]int32{sessiondb.Optimistic: 10, sessiondb.Exclusive: 1} {
 			n := newNodes(t, func(o *sessiondb.Options) { o.Locking = locking })
 			id := n.create(0, map[string]string{"cart": "book"}).ID()
 			handler := func(node int) http.Handler {
 				middleware := middleware(n.all[node], sessionhttp.Policy{})
 				return middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+					time.Sleep(time.Millisecond) // so that all requests begin before the first login
 					if err := From(r).Login(r.Context(), "ann"); err != nil {
 						t.Error(err)
 					}
 				}))
 			}
 			var logins sync.WaitGroup
-			var carts atomic.Int32
+			ids := make([]string, 10)
 			for i := range 10 {
 				logins.Go(func() {
 					request, resp := httptest.NewRequest(http.MethodPost, "/", nil), httptest.NewRecorder()
@@ -281,19 +282,26 @@ func TestLoginConcurrent(t *testing.T) {
 						return
 					}
 					token, _ := sessiondb.ParseToken(cookies[0].Value)
-					got := n.load(0, token.Secret.ID())
-					if got.Len() > 0 {
-						n.expectContent(got, map[string]string{"cart": "book"})
-						carts.Add(1)
-					}
-					if got.User() != "ann" {
-						t.Errorf("User() = %q, want ann", got.User())
-					}
+					ids[i] = token.Secret.ID()
 				})
 			}
 			logins.Wait()
-			if got := carts.Load(); got != wantCarts {
-				t.Errorf("with locking %v, %d logins kept the cart, want %d", locking, got, wantCarts)
+			var carts int32
+			for _, id := range ids {
+				got, err := n.all[0].Load(t.Context(), id, sessiondb.LoadOptions{})
+				if errors.Is(err, ErrReplaced) { // a later login has taken its place
+					continue
+				}
+				if err != nil || got.User() != "ann" {
+					t.Fatalf("Load() = %v, want a session of ann", err)
+				}
+				if got.Len() > 0 {
+					n.expectContent(got, map[string]string{"cart": "book"})
+					carts++
+				}
+			}
+			if carts != wantCarts {
+				t.Errorf("with locking %v, %d logins kept the cart, want %d", locking, carts, wantCarts)
 			}
 			n.close()
 		}

@@ -100,3 +100,22 @@ func TestListFollowsEmptyPages(t *testing.T) {
 		t.Errorf("klatch session list = %s, %v, want ann and bob", got, err)
 	}
 }
+
+func TestCommandsActOnAllApplicationsUnlessGivenOne(t *testing.T) {
+	node, admin := openAdmin(t)
+	if _, _, err := node.Sessions().Create(t.Context(), session.Draft{User: "ann"}); err != nil {
+		t.Fatal(err)
+	}
+	for _, test := range []struct{ command, want string }{
+		{"session list -o json", `"application": "default"`},
+		{"user list --application default", "ann"},
+		{"user logout ann --application wiki", "sessions ended: 0"},
+		{"user logout ann", "sessions ended: 1"},
+		{"user logout ann --application=", "--application is empty"},
+	} {
+		got, err := run(t, append(strings.Fields(test.command), "--admin", admin)...)
+		if !strings.Contains(fmt.Sprint(got, err), test.want) {
+			t.Errorf("klatch %s = %q, %v, want %q", test.command, got, err, test.want)
+		}
+	}
+}

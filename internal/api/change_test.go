@@ -177,8 +177,8 @@ func TestSaveAfterLoginNeedsProofOfEarlierRead(t *testing.T) {
 		r.expect(200, "POST", rotate, `{"user":"ann","secret":"`+secret+`","attributes":{"shipto":"home"}}`, old)
 		time.Sleep(time.Second)
 
-		late := r.expect(200, "GET", "/v1/session", "", old, revalidate)
-		r.expectProblem(409, "session-replaced", "PATCH", "/v1/session", `{"a":1}`, old, late.echo(proofHeader))
+		r.expectProblem(404, "session-gone", "GET", "/v1/session", "", old, revalidate)
+		r.expectProblem(409, "session-replaced", "PATCH", "/v1/session", `{"a":1}`, old)
 		r.expect(409, "PATCH", "/v1/session", `{"shipto":"away"}`, old, proof)
 		r.expect(200, "PATCH", "/v1/session", `{"b":1}`, old, proof)
 		for range 2 {

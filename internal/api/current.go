@@ -91,13 +91,11 @@ func (c Call) login(ch *change, save loginFunc) error {
 	if err != nil {
 		return err
 	}
-	reserved := false
 	req.Change = func(next *sessiondb.Session) error {
 		if !ch.logsOut() {
 			if err := c.reserveChange(ch, next); err != nil {
 				return err
 			}
-			reserved = true
 		}
 		return c.apply(ch, next)
 	}
@@ -117,7 +115,7 @@ func (c Call) login(ch *change, save loginFunc) error {
 	body := sessionBody{Session: s, seen: ch.Seen, result: ch.result(s.LastSave())}
 	if ch.logsOut() {
 		body.minimal = c.reserveSession(s) != nil // nothing may keep a logout out
-	} else if !reserved { // an earlier attempt has made the change
+	} else if s.LastSave().IsRepeated() {
 		if err := c.reserveReplay(s); err != nil {
 			return err
 		}

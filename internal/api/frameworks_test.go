@@ -27,7 +27,7 @@ func TestUnnamedLoginDoesNotUndoLogout(t *testing.T) {
 		old = r.start(`{"user":1}`)
 		logout := r.read(old).echo(proofHeader)
 		current := r.expect(200, "POST", rotate, regenerate, old).issued()
-		r.expectAttributes(old, `{}`)
+		r.expect(404, "GET", "/v1/session", "", old)
 		r.expect(204, "DELETE", "/v1/session", "", old, logout)
 		r.expect(404, "GET", "/v1/session", "", current)
 	})

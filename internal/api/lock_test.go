@@ -230,8 +230,6 @@ func TestReplacedCookieOfGuestCannotLock(t *testing.T) {
 	early := r.read(old).echo(proofHeader)
 	lock := r.expect(http.StatusOK, http.MethodPost, "/v1/session/lock", "", old).echo(lockHeader)
 	r.expect(http.StatusOK, http.MethodPost, "/v1/session/rotate", `{"user":"ann"}`, old, lock)
-	late := r.read(old).echo(proofHeader)
-	for _, proof := range []string{early, late} {
-		r.expectProblem(http.StatusConflict, "session-replaced", http.MethodPost, "/v1/session/lock", "", old, proof)
-	}
+	r.expectProblem(http.StatusConflict, "session-replaced", http.MethodPost, "/v1/session/lock", "", old, early)
+	r.expectProblem(http.StatusConflict, "session-replaced", http.MethodPost, "/v1/session/lock", "", old)
 }

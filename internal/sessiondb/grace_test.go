@@ -51,7 +51,7 @@ func TestLoginRetryAfterLostResponse(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
-		again := n.load(1, old)
+		again := n.loadLate(1, old)
 		again.Add("x", 1)
 		if _, err := n.all[1].Rotate(t.Context(), again, Login{User: "bob"}); err != nil {
 			t.Fatal(err)
@@ -60,8 +60,8 @@ func TestLoginRetryAfterLostResponse(t *testing.T) {
 			again.User() != "bob" {
 			t.Errorf("the second login got session %s of %q, want a new session of bob", again.ID(), again.User())
 		}
-		n.expectContent(again, map[string]string{"cart": "book", "x": "1"})
-		n.expectContent(n.load(2, again.ID()), map[string]string{"cart": "book", "x": "1"})
+		n.expectContent(again, map[string]string{"x": "1"})
+		n.expectContent(n.load(2, again.ID()), map[string]string{"x": "1"})
 		n.expectContent(n.load(2, first.ID()), map[string]string{"cart": "book", "account": "of ann"})
 		time.Sleep(rotateGrace)
 		// A slow request that loaded before the first login.
@@ -81,7 +81,7 @@ func TestClientReleasesLockAfterRepeatedLogin(t *testing.T) {
 		token, _, err := m.Locker().AcquireForClient(t.Context(), old, LeaseOptions{})
 		n.succeed(nil, err)
 		n.succeed(m.Rotate(t.Context(), holder, Login{User: "ann", Request: Request{Lease: token}}))
-		n.succeed(m.Rotate(t.Context(), n.load(0, old), Login{User: "ann"}))
+		n.succeed(m.Rotate(t.Context(), n.loadLate(0, old), Login{User: "ann"}))
 		if err := m.Locker().Release(t.Context(), old, token); err != nil {
 			t.Errorf("Release() = %v, want nil", err)
 		}
@@ -121,7 +121,7 @@ func TestLoginPreventsSessionFixation(t *testing.T) {
 			if !login.authenticates() && !errors.Is(err, ErrGone) || login.authenticates() && err != nil {
 				t.Errorf("Rotate(%+v) = %v, want ErrGone without a login and nil with one", login, err)
 			}
-			if got := n.load(1, attacker.ID()); attacker.ID() != fixated && fmt.Sprint(content(got)) != "map[x:1]" ||
+			if got := n.loadEarly(1, attacker); attacker.ID() != fixated && fmt.Sprint(content(got)) != "map[x:1]" ||
 				got.User() != login.User {
 				t.Errorf("Rotate(%+v) gave %v of %q, want only pre-login state", login, content(got), got.User())
 			}
@@ -139,7 +139,7 @@ func TestProofCannotBeObtainedAfterLogin(t *testing.T) {
 		before := n.load(1, old).Proof()
 		n.rotate(0, s)
 		for proof, want := range map[string]error{
-			before: nil, n.load(1, old).Proof(): ErrReplaced, s.Proof(): ErrReplaced, "forged": ErrReplaced,
+			before: nil, n.loadLate(1, old).Proof(): ErrReplaced, s.Proof(): ErrReplaced, "forged": ErrReplaced,
 		} {
 			load := LoadOptions{Proof: proof}
 			_, err := n.all[2].Update(t.Context(), old, load, Request{}, func(s *Session) error {
@@ -165,7 +165,7 @@ func TestSetUserBindsOnlyFreshSecrets(t *testing.T) {
 		}
 		_, err := m.SetUser(t.Context(), s, Login{User: "ann"})
 		slow := n.load(1, id)
-		if err != nil || slow.User() != "ann" || len(n.devices(2, "ann")) != 1 || n.load(2, old).User() != "" {
+		if err != nil || slow.User() != "ann" || len(n.devices(2, "ann")) != 1 || n.loadLate(2, old).User() != "" {
 			t.Fatalf("SetUser() = %v with the user %q, want ann under the new ID only", err, slow.User())
 		}
 

@@ -54,6 +54,7 @@ func (m *Manager) transit(ctx context.Context, s *Session, t *transition) (uncon
 	defer span.End()
 	began := m.Begin(m.Now())
 	t.view = s.fork().state
+	t.caller = m.application
 	t.nonce = newNonce()
 	secret := t.view.secret
 	t.key = m.key(t.view.id)

@@ -50,8 +50,8 @@ func TestRotateLetsInFlightRequestsFinish(t *testing.T) {
 		delete(wantBefore, "user")
 		for node := range n.all {
 			n.expectContent(n.load(node, login.ID()), want)
-			before := n.load(node, old)
-			n.expectContent(before, wantBefore)
+			n.expectContent(n.loadEarly(node, inFlight[1]), wantBefore)
+			before := n.loadLate(node, old)
 			before.Set("x", Bytes([]byte("fixated")))
 			if err := n.all[node].Commit(t.Context(), before, Request{}); !errors.Is(err, ErrGone) {
 				t.Errorf("change under the old id: error %v, want ErrGone", err)
@@ -116,7 +116,7 @@ func TestLogoutByOldID(t *testing.T) {
 		old := n.create(0, nil).ID()
 		login, logout := n.load(0, old), n.load(1, old)
 		n.rotate(0, login)
-		fixated := n.load(2, old)
+		fixated := n.loadLate(2, old)
 		if _, err := n.all[2].DeleteWith(t.Context(), fixated.ID(), DeleteOptions{Proof: fixated.Proof()}); err != nil {
 			t.Fatal(err)
 		}
@@ -138,8 +138,8 @@ func TestLogoutInvalidatesOldIDs(t *testing.T) {
 		s = n.load(1, second)
 		n.rotate(1, s)
 		for node := range n.all {
-			n.load(node, first)
-			n.load(node, second)
+			n.loadLate(node, first)
+			n.loadLate(node, second)
 		}
 		if _, err := n.all[2].Delete(t.Context(), s.ID()); err != nil {
 			t.Fatal(err)
@@ -232,7 +232,7 @@ func TestRotateWithChangesWaitsForHolder(t *testing.T) {
 		}
 		rotating.Wait()
 		n.expectContent(n.load(2, login.ID()), map[string]string{"x": "login"})
-		n.expectContent(n.load(2, id), map[string]string{"x": "holder"})
+		n.expectContent(n.loadEarly(2, holder.Session()), map[string]string{"x": "holder"})
 		n.release(n.acquire(2, login.ID())) // the rotation must not leave a lease behind
 	})
 }
@@ -385,7 +385,7 @@ func TestRetriedRotationSucceedsAfterSaveUnderOldID(t *testing.T) {
 		if err := n.all[0].Commit(t.Context(), inFlight, Request{}); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := n.all[0].Rotate(t.Context(), n.load(0, read.ID()), login); err != nil {
+		if _, err := n.all[0].Rotate(t.Context(), n.loadEarly(0, read), login); err != nil {
 			t.Errorf("retry = %v, want nil", err)
 		}
 	})

@@ -17,6 +17,8 @@ type transition struct {
 	creation bool // the first Commit of a new session
 	inPlace  bool // SetUser: the user changes, and the ID stays
 
+	caller Application
+
 	key   proto.Key // the key of the resulting session
 	nonce uint64    // the session's next Nonce, drawn in advance because the rules use no randomness
 }
@@ -69,7 +71,10 @@ func (t *transition) switchesUser(old chain) bool {
 }
 
 // isOwn reports whether an entry on a user's list is that of the request's session, under its old or its new ID.
-func (t *transition) isOwn(s proto.UserSession) bool { return s.ID == t.oldID() || s.ID == t.key.ID }
+// The cookie of another application names no session of this one.
+func (t *transition) isOwn(s proto.UserSession) bool {
+	return s.ID == t.key.ID || (s.ID == t.oldID() && t.caller.lists(s))
+}
 
 // othersOf returns the user's other sessions.
 func (t *transition) othersOf(user *proto.User) []proto.UserSession {
@@ -109,6 +114,9 @@ func (r rules) transition(read fetched, t *transition) (plan, error) {
 		return plan{}, err
 	}
 	undoes := r.undoesLogin(old, t)
+	if undoes {
+		read.dead = append(slices.Clip(read.dead), old.last().Value.key.ID)
+	}
 	next, startsOver, err := inherit(read, t, undoes)
 	if err != nil {
 		return plan{}, err

@@ -55,6 +55,9 @@ const unknownVersion proto.Version = 1
 // Repeated returns the result of a save that an earlier attempt has applied. Other writes may have followed that one.
 func Repeated() Result { return Result{Next: Position{Saved: unknownVersion}} }
 
+// IsRepeated reports whether the result of a login is that of [Repeated].
+func (r Result) IsRepeated() bool { return r.Next == Position{Saved: unknownVersion} }
+
 // validateSave decides what becomes of made, the changes of a request that keeps its session's ID and user.
 func (r rules) validateSave(req *request, made edit, records chain) (verdict, error) {
 	own := records[0].Value

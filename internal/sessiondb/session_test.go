@@ -144,6 +144,28 @@ func (n *nodes) load(node int, id string) *Session {
 	return s
 }
 
+// loadLate returns what a new request sees with an ID that has been replaced, which must be nothing.
+func (n *nodes) loadLate(node int, id string) *Session {
+	n.t.Helper()
+	s, err := n.all[node].loadInto(n.t.Context(), new(Session), id, LoadOptions{})
+	if err != nil || !s.Hidden() || s.Len() > 0 || s.User() != "" {
+		n.t.Fatalf("loading a replaced ID on node %d = %v, want an empty view", node, err)
+	}
+	n.authenticate(s)
+	return s
+}
+
+// loadEarly is like load for the later call of a request that has read earlier.
+func (n *nodes) loadEarly(node int, earlier *Session) *Session {
+	n.t.Helper()
+	s, err := n.all[node].Load(n.t.Context(), earlier.ID(), LoadOptions{Proof: earlier.Proof()})
+	if err != nil {
+		n.t.Fatalf("loading with a proof on node %d: %v", node, err)
+	}
+	n.authenticate(s)
+	return s
+}
+
 func (n *nodes) expectGone(node int, id string) {
 	n.t.Helper()
 	for _, level := range []record.Level{record.Local, record.Session, record.Latest} {

@@ -31,7 +31,7 @@ import (
 //	start                        the request begins without a cookie
 //	read COOKIE                  the request begins, and the application reads its session
 //	open COOKIE                  the same, but the application sees nothing, as when its first API call is a rotation
-//	login [USER]                 a login with a new secret; without USER, an unnamed one
+//	login [USER] [automatic]     a login with a new secret; without USER, an unnamed one
 //	bind USER [keep-secret]      a login in place
 //	revoke USER                  "log out everywhere"
 //	GET STATUS | POST STATUS     the save before a response
@@ -63,7 +63,7 @@ type storyRequest struct {
 // storyCommand is a parsed line of a trace.
 type storyCommand struct {
 	request, verb, argument string
-	keepSecret              bool
+	keepSecret, automatic   bool
 	values                  map[string]Value
 	accesses                []string // the words that begin with ?, - or +
 }
@@ -85,6 +85,8 @@ func parseStoryCommand(t *testing.T, words []string) storyCommand {
 			c.values[name] = Bytes([]byte(value))
 		case word == "keep-secret":
 			c.keepSecret = true
+		case word == "automatic":
+			c.automatic = true
 		case c.argument == "":
 			c.argument = word
 		default:
@@ -196,7 +198,7 @@ func (s *story) runInRequest(r *storyRequest, c storyCommand) (_ *Session, err e
 	case "save":
 		err = r.node.Commit(ctx, r.view, Request{})
 	case "login":
-		_, err = r.node.Rotate(ctx, r.view, Login{User: c.argument, Unnamed: c.argument == ""})
+		_, err = r.node.Rotate(ctx, r.view, Login{User: c.argument, Unnamed: c.argument == "", Automatic: c.automatic})
 	case "rotate":
 		_, err = r.node.Rotate(ctx, r.view, Login{})
 	case "bind":
@@ -231,7 +233,7 @@ func (s *story) describe(view *Session, err error) string {
 	case view == nil:
 		return "ok"
 	case view.Hidden():
-		return "hidden"
+		return strings.Join(append([]string{"hidden"}, view.Keys()...), " ")
 	case !view.Saved():
 		return "no session"
 	}

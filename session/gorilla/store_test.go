@@ -259,7 +259,8 @@ func TestSaveRetriesLoginWithOldCookie(t *testing.T) {
 	stores := newStores(pair.New(t, nil), oldKey)
 	cookie := save(t, stores[0])
 	ids := map[string]bool{}
-	for _, store := range stores {
+	wants := []string{"map[foo:bar user:ann]", "map[user:ann]"} // the old cookie has no values any more
+	for i, store := range stores {
 		r, w := request(t, cookie), httptest.NewRecorder()
 		change(store, func(_ *http.Request, s *sessions.Session) any {
 			s.ID = ""
@@ -271,8 +272,8 @@ func TestSaveRetriesLoginWithOldCookie(t *testing.T) {
 			t.Fatalf("login = %d with cookies %v, want 200 with one cookie", w.Code, cookies)
 		}
 		got, err := store.New(request(t, cookies[0]), cookieName)
-		if err != nil || fmt.Sprint(got.Values) != "map[foo:bar user:ann]" {
-			t.Errorf("New() = %v, %v, want map[foo:bar user:ann], nil", got.Values, err)
+		if err != nil || fmt.Sprint(got.Values) != wants[i] {
+			t.Errorf("New() = %v, %v, want %s, nil", got.Values, err, wants[i])
 		}
 		ids[got.ID] = true
 	}

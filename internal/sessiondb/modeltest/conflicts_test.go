@@ -212,6 +212,13 @@ func (m *model) validate(r *request, c change, k kind) (change, outcome) {
 
 // lose returns the status of a request whose change c has lost to a login or a logout. An action gets refusal.
 func (m *model) lose(r *request, c change, k kind, refusal status) status {
+	if r.late && refusal == conflict && !r.unchecked && !m.strict {
+		sets := anyName(func(name string) bool { return c.values[name] != 0 })
+		if sets && r.kind == action {
+			return refusal
+		}
+		return ok
+	}
 	if k == action || r.unchecked || m.strict || r.completesLogin() || m.holdsLock(r) {
 		return refusal
 	}

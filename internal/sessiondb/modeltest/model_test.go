@@ -83,6 +83,7 @@ type secret struct {
 	replaced time.Time // when a login or rotation gave the browser a newer cookie
 	next     *secret   // the successor, until the link is cut
 	later    []change  // made by the login, or under a newer secret
+	repeat   int       // after a guest's login through the middleware, the first revision of its session
 
 	logouts []*request // that have logged out of it; nil stands for anything else that is final
 }
@@ -139,6 +140,16 @@ func (s *secret) overwrites(c change) bool {
 	return false
 }
 
+// protectsMore reports whether c touches an attribute that has not been written since s was replaced.
+func (s *secret) protectsMore(c change) bool {
+	for name := range c.values {
+		if !s.overwrites(change{values: map[string]int{name: 0}}) {
+			return true
+		}
+	}
+	return c.clear && !slices.ContainsFunc(s.later, func(later change) bool { return later.clear })
+}
+
 // request is a browser's request, from its arrival until its response starts.
 type request struct {
 	remote bool // its handler uses the HTTP API, so klatch sees only the calls
@@ -149,6 +160,7 @@ type request struct {
 	early     bool    // secret was live when the request began, and its user has not changed since
 	unbound   bool    // another request has changed the user in place since this one began
 	loaded    bool
+	late      bool    // secret had ended, and the request has seen nothing of it
 	absent    bool    // the handler has been told that the visitor has no session
 	view      state   // the snapshot: what the handler sees, apart from unsaved
 	hidden    *secret // on a locked path, the secret that could not be locked
@@ -213,8 +225,11 @@ func (r *request) issued() bool { return r.secret != nil && r.secret != r.cookie
 func (r *request) replaces() *secret { return cmp.Or(r.secret, r.cookie) }
 
 // mayRead reports whether r can see the state of its secret.
-func (r *request) mayRead() bool {
-	return r.secret.live() || r.secret.head() != nil && r.overlapsLogin()
+func (r *request) mayRead() bool { return r.secret.live() || (r.early && r.reachesSession()) }
+
+// reachesSession reports whether the secret of r leads to a live session, even if r may not see it.
+func (r *request) reachesSession() bool {
+	return r.secret.live() || (r.secret.head() != nil && r.overlapsLogin())
 }
 
 // overlapsLogin reports whether the browser may have a newer cookie by the time that r responds.
@@ -310,6 +325,10 @@ func (m *model) load(r *request) {
 		if r.began.After(r.secret.used) {
 			r.secret.used = r.began
 		}
+	}
+	r.late = !r.early && !r.secret.live()
+	if r.late && r.reachesSession() && r.secret.repeat != 0 { // it gets a snapshot, although an empty one
+		r.view = state{values: map[string]int{}}
 	}
 	r.early = r.early && !r.unbound
 	r.loaded = true
@@ -428,6 +447,9 @@ func (m *model) revise(s *secret) {
 func (m *model) noteWrite(s *secret, c change) {
 	for _, older := range m.secrets {
 		if older.next == s {
+			if older.repeat != 0 && older.protectsMore(c) { // even a write without effect is then a change
+				older.repeat = -1
+			}
 			older.later = append(older.later, c)
 			m.noteWrite(older, c)
 		}
@@ -439,8 +461,12 @@ func (m *model) login(r *request, user string, made change) status {
 	old := r.secret
 	known := r.mayRead() || r.early && old.revoked
 	keep := known && (old.user == "" || old.user == user)
+	switches := r.reachesSession() && old.user != "" && old.user != user
+	again := r.reachesSession() && old.next.live() && old.next.user == user
 	// A repeated login takes over the grace period, unless a client needs the old secret to release its lock.
-	repeated := keep && old.next.live() && old.next.user == user && !old.next.lockedRemotely(r)
+	repeated := again && !old.next.lockedRemotely(r)
+	undoes := again && !r.early && old.mayUndoLogin()
+	keep = keep || undoes
 	content := m.empty()
 	if keep {
 		content = old.state
@@ -460,9 +486,14 @@ func (m *model) login(r *request, user string, made change) status {
 	resumes := r.knows.user == user && left == r.replaces() && len(left.logouts) > 0 &&
 		left.replaced.IsZero() && !left.revoked
 	m.markReplaced(r.replaces())
-	if known && !keep {
+	if (known && !keep) || switches {
 		m.end(r) // a change of user
 	}
+	if undoes {
+		old.next.close(nil)
+		m.markReplaced(old.next)
+	}
+	isAutomatic := !r.remote && old.live() && old.user == ""
 	content.user = user
 	s := m.issue(r, content.rotatedWith(c))
 	r.noteSave(made)
@@ -472,11 +503,21 @@ func (m *model) login(r *request, user string, made change) status {
 	if old.live() || repeated {
 		m.link(old, s, c)
 	}
+	if isAutomatic || undoes {
+		old.repeat = s.revision
+	}
 	if resumes {
 		left.logouts = nil
 		left.next = s
 	}
 	return ok
+}
+
+// mayUndoLogin reports whether the session that a guest's login has made of s still has all of the guest's values, and
+// is unchanged since.
+func (s *secret) mayUndoLogin() bool {
+	usedUp := anyName(func(name string) bool { return s.has(name) && s.next.values[name] != s.values[name] })
+	return s.repeat == s.next.revision && s.next.holder == nil && !usedUp
 }
 
 // rotate replaces a live secret. It is not a login, so the absolute timeout keeps running.
@@ -708,6 +749,7 @@ func (m *model) issue(r *request, content state) *secret {
 	m.secrets = append(m.secrets, s)
 	r.secret = s
 	r.early = true
+	r.late = false
 	r.absent = false
 	r.see(s)
 	r.learn()

@@ -147,7 +147,7 @@ func (v *visit) afterCall(s step) {
 	default:
 		v.unchecked = true
 		v.unsaved = change{}
-		if s.op == save && !v.absent {
+		if s.op == save && !v.absent && !v.late {
 			v.view = v.secret.state // even if its changes were dropped
 		}
 	}
@@ -427,8 +427,9 @@ func (w *world) predict(r *request, s step) status {
 		case r.remote:
 			r.early = false // it reads instead, which is too late for a save
 			r.loaded = false
+			r.view = state{}
 			m.load(r)
-		default:
+		case !r.late:
 			r.hide()
 		}
 	case lock:
@@ -544,7 +545,7 @@ func (w *world) numberOf(cookie *http.Cookie) int {
 }
 
 func (w *world) describe(s sessionBody) string {
-	if s.ID == "" && s.User == "" && len(s.Attributes) == 0 {
+	if (s.ID == "" || s.Version == "0") && s.User == "" && len(s.Attributes) == 0 { // see model.load for version 0
 		return ""
 	}
 	return fmt.Sprintf("S%d %s{%s}", w.number(s.ID), s.User, change{values: s.Attributes})
