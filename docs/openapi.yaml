@@ -33,6 +33,7 @@ servers:
 security: []
 paths:
   /v1/sessions:
+    parameters: [{ $ref: "#/components/parameters/Application" }]
     get:
       operationId: listSessions
       security: [{ token: [admin] }]
@@ -111,6 +112,7 @@ paths:
   /v1/sessions/{id}:
     parameters:
       - { name: id, in: path, required: true, schema: { type: string, pattern: "^[A-Za-z0-9_-]{27}$" } }
+      - $ref: "#/components/parameters/Application"
     get: &getSession
       operationId: getSession
       security: [{ token: [read] }]
@@ -210,6 +212,7 @@ paths:
   /v1/sessions/{id}/save:
     parameters:
       - { name: id, in: path, required: true, schema: { type: string, pattern: "^[A-Za-z0-9_-]{27}$" } }
+      - $ref: "#/components/parameters/Application"
     post: &saveSession
       operationId: saveSession
       security: [{ token: [write] }]
@@ -221,6 +224,7 @@ paths:
   /v1/sessions/{id}/add:
     parameters:
       - { name: id, in: path, required: true, schema: { type: string, pattern: "^[A-Za-z0-9_-]{27}$" } }
+      - $ref: "#/components/parameters/Application"
     post: &addToSession
       operationId: addToSession
       security: [{ token: [write] }]
@@ -237,6 +241,7 @@ paths:
   /v1/sessions/{id}/append:
     parameters:
       - { name: id, in: path, required: true, schema: { type: string, pattern: "^[A-Za-z0-9_-]{27}$" } }
+      - $ref: "#/components/parameters/Application"
     post: &appendToSession
       operationId: appendToSession
       security: [{ token: [write] }]
@@ -349,6 +354,7 @@ paths:
         "400": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
   /v1/users:
+    parameters: [{ $ref: "#/components/parameters/Application" }]
     get:
       operationId: listUsers
       security: [{ token: [admin] }]
@@ -375,6 +381,7 @@ paths:
   /v1/users/{name}/sessions:
     parameters:
       - { name: name, in: path, required: true, schema: { type: string, maxLength: 256 } }
+      - $ref: "#/components/parameters/Application"
     get:
       operationId: listUserSessions
       security: [{ token: [read] }]
@@ -398,12 +405,14 @@ paths:
                         bound: { type: string, format: date-time, description: The login time. }
                         lastAccess: { type: string, format: date-time }
                         route: { type: string, description: The node that last saved the session. }
+                        application: { type: string, description: Absent if the session has none. }
         "503": { $ref: "#/components/responses/Problem" }
     delete:
       operationId: deleteUserSessions
       security: [{ token: [write] }]
       summary: Revoke all of a user's sessions on all nodes
       description: |
+        Also ends the user's remember tokens. With `Klatch-Application`, it spares only what other applications have.
         Costs one write regardless of the number of sessions. Later logins are unaffected. Of the web requests that have
         read one of the sessions, only the one whose proof comes with this call can log in as the user again.
       parameters:
@@ -419,6 +428,7 @@ paths:
   /v1/sessions/{id}/lock:
     parameters:
       - { name: id, in: path, required: true, schema: { type: string, pattern: "^[A-Za-z0-9_-]{27}$" } }
+      - $ref: "#/components/parameters/Application"
     post: &acquireLock
       operationId: acquireLock
       security: [{ token: [write] }]
@@ -498,27 +508,27 @@ paths:
       The session identified by a browser's cookie. Send the cookie's value in `Klatch-Session`; the operations are
       otherwise the same as for `/v1/sessions/{id}`. If a response includes `Klatch-Set-Cookie`, forward its value to
       the browser as `Set-Cookie`.
-    parameters: [{ $ref: "#/components/parameters/Session" }]
+    parameters: [{ $ref: "#/components/parameters/Session" }, { $ref: "#/components/parameters/Application" }]
     get: { <<: *getSession, operationId: getCurrentSession }
     patch: { <<: *updateSession, operationId: updateCurrentSession }
     put: { <<: *replaceSession, operationId: replaceCurrentSession }
     delete: { <<: *deleteSession, operationId: deleteCurrentSession }
   /v1/session/save:
-    parameters: [{ $ref: "#/components/parameters/Session" }]
+    parameters: [{ $ref: "#/components/parameters/Session" }, { $ref: "#/components/parameters/Application" }]
     post: { <<: *saveSession, operationId: saveCurrentSession }
   /v1/session/add:
-    parameters: [{ $ref: "#/components/parameters/Session" }]
+    parameters: [{ $ref: "#/components/parameters/Session" }, { $ref: "#/components/parameters/Application" }]
     post: { <<: *addToSession, operationId: addToCurrentSession }
   /v1/session/append:
-    parameters: [{ $ref: "#/components/parameters/Session" }]
+    parameters: [{ $ref: "#/components/parameters/Session" }, { $ref: "#/components/parameters/Application" }]
     post: { <<: *appendToSession, operationId: appendToCurrentSession }
   /v1/session/lock:
-    parameters: [{ $ref: "#/components/parameters/Session" }]
+    parameters: [{ $ref: "#/components/parameters/Session" }, { $ref: "#/components/parameters/Application" }]
     post: { <<: *acquireLock, operationId: acquireCurrentLock }
     put: { <<: *renewLock, operationId: renewCurrentLock }
     delete: { <<: *releaseLock, operationId: releaseCurrentLock }
   /v1/session/rotate:
-    parameters: [{ $ref: "#/components/parameters/Session" }]
+    parameters: [{ $ref: "#/components/parameters/Session" }, { $ref: "#/components/parameters/Application" }]
     post:
       operationId: rotateCurrentSession
       security: [{ token: [write] }]
@@ -526,9 +536,9 @@ paths:
       description: |
         Call this at every login to prevent session fixation, with the name in `user`. A login succeeds even if the old
         session has ended. It starts empty then, or if the session had a different user. The new secret is returned only
-        in `Klatch-Set-Cookie`. For ten seconds, the old cookie can read the previous state, and can save with the
-        `Klatch-Proof` of a read that preceded the rotation. A login that would undo another request's logout fails with
-        409 `session-logged-out`.
+        in `Klatch-Set-Cookie`. For ten seconds, a request can still save with the old cookie and the `Klatch-Proof` of a
+        read that preceded the rotation. Without that proof, the old cookie has no session. A login that would undo
+        another request's logout fails with 409 `session-logged-out`.
       parameters:
         - $ref: "#/components/parameters/IdempotencyKey"
         - $ref: "#/components/parameters/IfMatch"
@@ -554,6 +564,61 @@ paths:
         "404": { $ref: "#/components/responses/Problem" }
         "409": { $ref: "#/components/responses/Problem" }
         "423": { $ref: "#/components/responses/Locked" }
+        "503": { $ref: "#/components/responses/Problem" }
+  /v1/session/remember:
+    parameters: [{ $ref: "#/components/parameters/Session" }, { $ref: "#/components/parameters/Application" }]
+    put:
+      operationId: rememberCurrentSession
+      security: [{ token: [write] }]
+      summary: Link a logged-in session to a remember token
+      description: |
+        The token ends with any logout or revocation of the session, but not with its expiry. It replaces the session's
+        previous token. Without `idle`, the token must exist, and have just logged the session in. If it has ended, the
+        node ends the session too, and responds with 409 `session-logged-out`.
+      parameters:
+        - $ref: "#/components/parameters/Proof"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              required: [token]
+              properties:
+                token: { type: string, pattern: "^[A-Za-z0-9_-]{22,128}$", description: At least 128 random bits. }
+                idle: { $ref: "#/components/schemas/Duration", description: Creates the token with this timeout. }
+      responses:
+        "204": { description: The session is linked to the token. }
+        "400": { $ref: "#/components/responses/Problem" }
+        "404": { $ref: "#/components/responses/Problem" }
+        "409": { $ref: "#/components/responses/Problem" }
+        "503": { $ref: "#/components/responses/Problem" }
+  /v1/remember:
+    parameters: [{ $ref: "#/components/parameters/RememberToken" }, { $ref: "#/components/parameters/Application" }]
+    get:
+      operationId: getRememberToken
+      security: [{ token: [read] }]
+      summary: Check a remember token, and restart its idle timeout
+      responses:
+        "200":
+          description: The token may log its user in.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  user: { type: string }
+                  idle: { $ref: "#/components/schemas/Duration" }
+        "404": { $ref: "#/components/responses/Problem" }
+        "503": { $ref: "#/components/responses/Problem" }
+    delete:
+      operationId: deleteRememberToken
+      security: [{ token: [write] }]
+      summary: End a remember token
+      responses:
+        "204": { description: "The token has ended, or did not exist." }
+        "400": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
   /v1/documents:
     get:
@@ -737,6 +802,7 @@ paths:
         "413": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
   /v1/events:
+    parameters: [{ $ref: "#/components/parameters/Application" }]
     get:
       operationId: streamEvents
       security: [{ token: [read] }]
@@ -1658,6 +1724,20 @@ components:
       in: header
       description: The minimum version to return.
       schema: { $ref: "#/components/schemas/Version" }
+    Application:
+      name: Klatch-Application
+      in: header
+      description: |
+        The application whose sessions and users the call means: 1 to 256 bytes of UTF-8, percent-encoded. Without it,
+        the call means all of the tenant's. The name `default`, and any name followed by `;unnamed`, also has the
+        sessions that were created without a name.
+      schema: { type: string }
+    RememberToken:
+      name: Klatch-Remember
+      in: header
+      required: true
+      description: The secret that the caller has tied to a "remember me" cookie.
+      schema: { type: string }
     Proof:
       name: Klatch-Proof
       in: header
@@ -1870,6 +1950,7 @@ components:
         user: { type: string, description: Empty if no user is logged in. }
         label: { type: string, description: Present only in a listing by user. }
         route: { type: string, description: The node that last saved the session. }
+        application: { type: string, description: Absent if the session has none. }
         created: { type: string, format: date-time }
         lastAccess: { type: string, format: date-time, description: May lag by a tenth of the idle timeout. }
         expires: { type: string, format: date-time, description: When the session expires if left idle. }
@@ -1946,6 +2027,7 @@ components:
         absolute: { $ref: "#/components/schemas/Duration" }
         user: { type: string }
         route: { type: string }
+        application: { type: string, description: Absent if the session has none. }
         loggedIn: { type: string, format: date-time, description: The start of the absolute timeout. }
         listener: { type: string }
         idleSeconds: { type: integer, description: The idle timeout; 0 means never. }
@@ -1996,6 +2078,16 @@ components:
         login:
           type: boolean
           description: For rotate without `user`. Applies the rules for a login, although the user is not named.
+        automatic:
+          type: boolean
+          description: |
+            For rotate, if the application has not asked for a new ID. For ten seconds, a guest's old cookie then still
+            shows the CSRF tokens, and a repeated login takes the place of the first.
+        csrf:
+          type: array
+          items: { type: string }
+          maxItems: 32
+          description: For `automatic`. The attributes that are CSRF tokens, apart from names with `csrf` or `xsrf`.
         label: { $ref: "#/components/schemas/Label" }
         remember: { $ref: "#/components/schemas/Remember" }
         secret:

@@ -348,13 +348,16 @@ func (w *responseWriter) FlushError() error { return w.send(http.NewResponseCont
 // Flush implements http.Flusher.
 func (w *responseWriter) Flush() { _ = w.FlushError() } // the interface returns no error
 
-// Hijack saves the session and hands over the connection.
+// Hijack saves the session and hands over the connection; see closeWithLogin.
 func (w *responseWriter) Hijack() (conn net.Conn, rw *bufio.ReadWriter, err error) {
 	err = w.send(func() error {
 		conn, rw, err = http.NewResponseController(w.to).Hijack()
 		return err
 	})
-	return conn, rw, err
+	if err != nil {
+		return nil, nil, err
+	}
+	return w.current.closeWithLogin(conn), rw, nil
 }
 
 // SetReadDeadline and the next two methods support http.ResponseController. Unwrap is deliberately missing, because it

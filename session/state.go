@@ -19,6 +19,8 @@ type requestState struct {
 
 	late atomic.Bool // the handler has tried to modify the session after the response had started
 
+	watched atomic.Bool // the handler has called Watch
+
 	// mu guards the fields below. It is held during a load or save, so concurrent changes are ordered around it.
 	mu      sync.Mutex
 	stage   stage

@@ -261,7 +261,7 @@ func (c *requestState) visit(
 		}
 	}
 	s, err := c.db.LoadCookie(ctx, spare, token, sessiondb.LoadOptions{Level: c.tenant.Policy.Level, Began: c.began})
-	if exclusive && err == nil && !s.Hidden() {
+	if exclusive && err == nil && !s.Late() {
 		// Locking has failed because a login has replaced this cookie's secret, so the request runs without the lock.
 		// It began before the login, and could read the session as it was then. Hide those values: a visitor could
 		// queue many requests, log in, and then spend the same balance in each of them.

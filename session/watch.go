@@ -18,6 +18,9 @@ import (
 //   - [ErrClosed]: the node is draining or closing. The client can reconnect to another one.
 //   - A store error: the session could not be loaded, or has been unreadable for a minute.
 //
+// The middleware closes the hijacked connection of a logged-in user when the session ends, unless the handler has
+// called Watch.
+//
 // The context normally ends within milliseconds. If gossip is down, it takes up to 15 seconds.
 //
 // Watch may be called before or after the response starts, and after the handler has returned. For a connection that
@@ -32,6 +35,7 @@ func (cur *Current) Watch(ctx context.Context) (context.Context, context.CancelF
 		cancel(ErrNoMiddleware)
 		return ctx, stop
 	}
+	c.watched.Store(true)
 	s, err := c.loaded()
 	if err != nil {
 		cancel(err)
@@ -46,7 +50,7 @@ func (cur *Current) Watch(ctx context.Context) (context.Context, context.CancelF
 			s, id = c.awaitSession(ctx)
 		}
 		if id != "" {
-			cancel(c.db.Watch(ctx, id, s))
+			cancel(c.db.Watch(ctx, id, s, false))
 		}
 		<-ctx.Done()
 	})

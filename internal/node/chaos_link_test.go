@@ -93,7 +93,7 @@ func (s *simulation) wantLogoutToEndStream(a, b *machine) {
 	defer s.clients.Wait()
 	limit, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	if err := b.running().sessions.Watch(limit, id, loaded); !errors.Is(err, sessiondb.ErrGone) {
+	if err := b.running().sessions.Watch(limit, id, loaded, false); !errors.Is(err, sessiondb.ErrGone) {
 		s.t.Errorf("found by the stream: after %s, it ends with %v, want ErrGone", request, err)
 	}
 }

@@ -69,10 +69,7 @@ func (r rules) undoesLogin(old chain, t *transition) bool {
 		return false
 	}
 	alias, first := old[0].Value, old[1].Value
-	if t.view.accessTo(alias) != mayRead || alias.Repeat == nil {
-		return false
-	}
-	if first.Changed != alias.Repeat.Issued || first.Lease != nil {
+	if t.view.accessTo(alias) != mayRead || alias.Repeat == nil || first.Changed != alias.Repeat.Issued {
 		return false
 	}
 	for name := range alias.Attributes.Differences(first.Attributes) {
@@ -93,10 +90,9 @@ func (r rules) undoLogin(p *plan, first *storedRevision, end proto.End) {
 	r.confirm(p, first.Value.key)
 }
 
-// isLate reports whether a save has failed with cause because its request is late.
-func (req *request) isLate(cause error) bool {
-	sawNothing := req.view.base == nil || (req.view.hidden && req.view.access == mayRead)
-	return sawNothing && errors.Is(cause, ErrReplaced)
+// failsAsLate reports whether a save has failed with cause because its request is late.
+func (req *request) failsAsLate(cause error) bool {
+	return (req.view.base == nil || req.view.isLate()) && errors.Is(cause, ErrReplaced)
 }
 
 // loseLate is like lose for a late request, whose refusal is lost. Middleware writes to any empty session, such as a

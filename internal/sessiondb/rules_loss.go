@@ -21,7 +21,7 @@ func (r rules) lose(req *request, cause error) error {
 	if lost == nil {
 		return cause
 	}
-	if req.isLate(cause) {
+	if req.failsAsLate(cause) {
 		return r.loseLate(req, lost)
 	}
 	if !r.mayBeServed(req, cause) {

@@ -88,6 +88,15 @@ func (s *Session) Hidden() bool {
 	return s.hidden
 }
 
+// Late reports whether the request began after its ID had ended; see rules_late.go.
+func (s *Session) Late() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.isLate()
+}
+
+func (s *state) isLate() bool { return s.hidden && s.access == mayRead }
+
 // fork returns a clone of the view to save, so that other goroutines can keep using s in the meantime.
 func (s *Session) fork() *Session {
 	s.mu.Lock()

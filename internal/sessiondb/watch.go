@@ -34,8 +34,9 @@ func (m *Manager) GoWatch(stop, watch func()) {
 	}
 }
 
-// Watch keeps a session alive until it ends or ctx is done, and returns the reason. s is a recent view of it.
-func (m *Manager) Watch(ctx context.Context, id string, s *Session) error {
+// Watch waits until a session ends or ctx is done, and returns the reason. s is a recent view of it. Unless passive is
+// set, Watch keeps the session from reaching its idle timeout.
+func (m *Manager) Watch(ctx context.Context, id string, s *Session, passive bool) error {
 	known := s.baseRecord()
 	keys := []proto.Key{m.key(id), proto.TenantEpochKey(m.tenant)}
 	if known.User != "" {
@@ -56,7 +57,9 @@ func (m *Manager) Watch(ctx context.Context, id string, s *Session) error {
 		case err == nil:
 			known = entry.Value.Session
 			failing = time.Time{}
-			m.sessions.touches.touch(entry, now)
+			if !passive {
+				m.sessions.touches.touch(entry, now)
+			}
 		case failing.IsZero():
 			failing = now
 		case now.Sub(failing) >= watchGrace:

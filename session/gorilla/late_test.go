@@ -1,6 +1,7 @@
 package gorilla_test
 
 import (
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"testing"
@@ -28,5 +29,24 @@ func TestOldCookieHasAnEmptySessionAndGetsNoCookie(t *testing.T) {
 	})(w, request(t, old))
 	if cookies := w.Result().Cookies(); w.Code != http.StatusOK || len(cookies) > 0 {
 		t.Errorf("got %d with the cookies %v, want 200 and none", w.Code, cookies)
+	}
+}
+
+func TestLoginReplacesAPlantedCookie(t *testing.T) {
+	store := newStores(pair.New(t, nil), oldKey)[0]
+	store.User = func(values map[any]any) string {
+		name, _ := values["user"].(string)
+		return name
+	}
+	planted, w := save(t, store), httptest.NewRecorder()
+	change(store, func(_ *http.Request, s *sessions.Session) any {
+		s.Values["user"] = "ann"
+		return ""
+	})(w, request(t, planted))
+
+	for cookie, want := range map[*http.Cookie]string{planted: "map[]", w.Result().Cookies()[0]: "map[foo:bar user:ann]"} {
+		if got, err := store.New(request(t, cookie), cookieName); err != nil || fmt.Sprint(got.Values) != want {
+			t.Errorf("New() = %v, %v, want %s", got.Values, err, want)
+		}
 	}
 }

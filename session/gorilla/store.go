@@ -29,8 +29,8 @@ type Store struct {
 	// User returns the name of the user who is logged in, at most 256 bytes, or "" for a guest. It must not modify
 	// values. If User is nil, klatch cannot list, limit or log out a user's sessions.
 	//
-	// A save that changes the user is a login or a logout, with or without a new ID. Other requests that loaded the
-	// session before that save can no longer save.
+	// A save that changes the user is a login or a logout, and a login gives the session a new ID. Other requests that
+	// loaded the session before a logout can no longer save.
 	User func(values map[any]any) string
 
 	tenants sessionhttp.Tenants
@@ -187,8 +187,8 @@ func (s *Store) isFromCookieStore(cookie *http.Cookie) bool {
 // Save saves the session, if the request has changed it, and sets the cookie. Call it before writing the response. If
 // Options.MaxAge is negative, Save deletes the session, along with those of any other cookies of the same name.
 //
-// If the session's ID is empty, Save gives it a new ID and secret. Clear the ID at every login, and only then, to
-// prevent session fixation. If the session has an ID but was not returned by Get or New, Save replaces all values
+// If the session's ID is empty, Save gives it a new ID and secret. Without [Store.User], clear the ID at every login,
+// and only then, to prevent session fixation. If the session has an ID but was not returned by Get or New, Save replaces all values
 // stored under that ID and sets no cookie.
 //
 // Save fails with [session.ErrGone] if the session expired or was deleted after it was loaded, and with

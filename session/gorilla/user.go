@@ -48,13 +48,24 @@ func (v *view) save(ctx context.Context, db *sessiondb.Manager, req sessiondb.Re
 	if user == v.user && !renew {
 		return db.Commit(ctx, v.session, req)
 	}
-	renew = renew || v.session.Hidden() // a login cannot keep an ID that has been replaced
+	// Applications that come from gorilla's CookieStore have had no ID to renew. Whoever has planted the cookie must not
+	// be logged in too. A session that the handler has named by its ID has no cookie to replace.
+	automatic := !renew && user != "" && v.session.Token().Secret != ""
 	if user != v.user && v.session.User() != "" {
 		// The user changes, so replace all stored values with this request's. A value that a concurrent request has
 		// saved for the previous user must not reach the next user.
 		v.session.Replace(maps.Collect(v.session.All()))
 	}
-	login := sessiondb.Login{Request: req}
+	if automatic && v.user != "" {
+		// Ann may be an administrator who switches to Bob. A mere rotation fails if she has been logged out meanwhile,
+		// whereas a login as Bob would not.
+		if _, err := db.Rotate(ctx, v.session, sessiondb.Login{Request: req}); err != nil {
+			return err
+		}
+		automatic = false
+	}
+	renew = renew || automatic
+	login := sessiondb.Login{Request: req, Automatic: automatic}
 	switch {
 	case v.logsOut(user):
 		login.Unbind = true

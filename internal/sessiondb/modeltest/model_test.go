@@ -517,7 +517,7 @@ func (m *model) login(r *request, user string, made change) status {
 // is unchanged since.
 func (s *secret) mayUndoLogin() bool {
 	usedUp := anyName(func(name string) bool { return s.has(name) && s.next.values[name] != s.values[name] })
-	return s.repeat == s.next.revision && s.next.holder == nil && !usedUp
+	return s.repeat == s.next.revision && !usedUp
 }
 
 // rotate replaces a live secret. It is not a login, so the absolute timeout keeps running.

@@ -428,6 +428,7 @@ func (w *world) predict(r *request, s step) status {
 			r.early = false // it reads instead, which is too late for a save
 			r.loaded = false
 			r.view = state{}
+			r.knows = knowledge{}
 			m.load(r)
 		case !r.late:
 			r.hide()
