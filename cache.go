@@ -10,14 +10,14 @@ import (
 // CacheOptions configures a [Cache]. The zero value is valid.
 type CacheOptions[K comparable, V any] struct {
 	// TTL is how long a value stays fresh, from the start of its load. A read after a random point between 80% and 90%
-	// of the TTL refreshes the value in the background. By default, a value is kept until it is invalidated, for at
-	// most 30 days.
+	// of the TTL refreshes the value in the background. The default is ten minutes. With a negative TTL, a value is
+	// kept until it is invalidated. No value is kept for more than 30 days.
 	TTL time.Duration
 	// TTLFor, if set, returns the TTL of each value, in place of TTL. If that is not positive, the value is not cached.
 	TTLFor func(key K, value V) time.Duration
 	// StaleIfError is how long past its TTL a value may be served if reloading it fails or exceeds SoftTimeout. An
-	// invalidated value is never served. The default is five minutes and the maximum is 15 days. A negative value
-	// disables stale reads.
+	// invalidated value is never served. Any error but [ErrNotFound] is a failure, even sql.ErrNoRows, so do not set it
+	// for permissions. The maximum is 15 days. By default, or if it is negative, no expired value is served.
 	StaleIfError time.Duration
 	// MaxStale is how long a node may serve its values while it cannot verify that it has received all invalidations,
 	// counted from the last verification. That happens after a peer's crash, in a partition or a store outage, and
@@ -41,7 +41,7 @@ type CacheOptions[K comparable, V any] struct {
 	// have a separate limit of MaxLoads, and so on, for up to 32 levels.
 	MaxLoads int
 	// SoftTimeout is how long readers wait for the reload of an expired value before they get that value instead. The
-	// load continues. The default is three seconds.
+	// load continues. It applies only within StaleIfError. The default is three seconds.
 	SoftTimeout time.Duration
 	// LoadTimeout limits each call of load or LoadMany, and separately its wait for MaxLoads. The load then fails with
 	// [context.DeadlineExceeded], even if the function ignores its context. The keys of a GetMany keep waiting as long

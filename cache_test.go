@@ -136,7 +136,8 @@ func TestCacheServesStaleWhileSourceIsDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s source
 		s.cents.Store(7)
-		cache := caches(simulatedNodes(t, 1), &s, CacheOptions[string, price]{TTL: 50 * time.Millisecond})[0]
+		opts := CacheOptions[string, price]{TTL: 50 * time.Millisecond, StaleIfError: 5 * time.Minute}
+		cache := caches(simulatedNodes(t, 1), &s, opts)[0]
 		get := func() (price, error) { return cache.Get(t.Context(), "tea") }
 		if _, err := get(); err != nil {
 			t.Fatal(err)
@@ -360,7 +361,7 @@ func withSlowSource(t *testing.T, delays []time.Duration, test func(*testing.T, 
 					return 0, errDown
 				}
 				return number, nil
-			}, CacheOptions[string, int]{TTL: 10 * time.Second, ErrorTTL: time.Second}))
+			}, CacheOptions[string, int]{TTL: 10 * time.Second, StaleIfError: 5 * time.Minute, ErrorTTL: time.Second}))
 		time.Sleep(slices.Max(delays)) // wait for all loads to finish
 	})
 }

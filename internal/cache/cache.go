@@ -42,7 +42,8 @@ const (
 // applyDefaults applies the defaults and limits of the options.
 func (d *definition) applyDefaults() {
 	o := &d.opts
-	o.StaleIfError = min(max(cmp.Or(o.StaleIfError, 5*time.Minute), 0), purge.DefaultLifetime/2)
+	o.TTL = cmp.Or(o.TTL, 10*time.Minute)
+	o.StaleIfError = min(max(o.StaleIfError, 0), purge.DefaultLifetime/2)
 	o.MaxLoads = cmp.Or(o.MaxLoads, 16)
 	o.SoftTimeout = cmp.Or(o.SoftTimeout, 3*time.Second)
 	o.LoadTimeout = min(cmp.Or(o.LoadTimeout, 10*time.Second), maxLoadTimeout)

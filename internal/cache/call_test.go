@@ -104,7 +104,9 @@ func TestSoftTimeoutServesOnlyExpiredValues(t *testing.T) {
 	for _, invalidateAt := range []time.Duration{0, 50 * time.Millisecond, time.Minute} {
 		for node := range 2 {
 			synctest.Test(t, func(t *testing.T) {
-				opts := Options[int, int64]{TTL: time.Second, SoftTimeout: 100 * time.Millisecond}
+				opts := Options[int, int64]{
+					TTL: time.Second, StaleIfError: 5 * time.Minute, SoftTimeout: 100 * time.Millisecond,
+				}
 				all := newCaches(newHubs(t, 2), hangOnce(t, 2), opts)
 				key := ownedBy(all[0], 0)
 				if _, err := all[node].Get(t.Context(), key); err != nil {
