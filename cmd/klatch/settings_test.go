@@ -59,7 +59,8 @@ klatch serve --print-config                # the merged settings
 ` + "```" + `
 
 Write durations as 90s, 2h or 7d, and sizes as 1048576 or 1MiB. Lists are comma-separated or repeated.
-Unknown or invalid settings keep a node from starting.
+Unknown or invalid settings keep a node from starting. So does an empty variable or flag that would erase a value,
+because it often comes from an unset shell variable. Only a listener can be turned off with an empty flag: --admin=.
 A Go program reads only klatch.Config, whose Settings field takes these names.
 
 A network store is PostgreSQL, etcd or Couchbase. With gossip set to auto, a node listens on the address that reaches

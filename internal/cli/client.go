@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"klatch/internal/config"
 )
 
 // Client calls the admin API of one node.
@@ -26,6 +28,7 @@ type Client struct {
 	Printer
 
 	application string // empty for all applications
+	mayNeedTLS  bool   // Base is remote, and its scheme is http only by default
 }
 
 // Command adds the flags common to all commands that call a node, and makes cmd set up c and call run.
@@ -35,7 +38,11 @@ func (c *Client) Command(cmd *cobra.Command, run Action) *cobra.Command {
 	cmd.Flags().StringVar(&c.tokenFile, "token-file", "", "`file` with the token to send (default: $"+TokenFileEnv+")")
 	c.TLS.AddFlags(cmd.Flags())
 	return c.Printer.Command(cmd, func(ctx context.Context, args []string) (err error) {
+		if err := refuseEmptyFlag(cmd.Flags(), "tenant"); err != nil { // or the command would act on the default one
+			return err
+		}
 		if !strings.Contains(c.Base, "://") {
+			c.mayNeedTLS = c.TLS.scheme() == "http" && config.IsRemote(c.Base)
 			c.Base = c.TLS.scheme() + "://" + c.Base
 		}
 		if u, err := url.Parse(c.Base); err != nil || u.Host == "" {
@@ -117,6 +124,9 @@ func (c *Client) Open(
 		return nil, err
 	}
 	if token != "" {
+		if err := c.checkPlain(ctx); err != nil {
+			return nil, err
+		}
 		request.Header.Set("Authorization", "Bearer "+token)
 	}
 	if c.Tenant != "" {
@@ -158,6 +168,28 @@ func (c *Client) Open(
 			c.Base, path)
 	}
 	return nil, document
+}
+
+// checkPlain returns an error if the node speaks TLS, and the client does not. Without this check, an operator who has
+// forgotten --ca-file would learn so only after the token had crossed the network in the clear.
+func (c *Client) checkPlain(ctx context.Context) error {
+	if !c.mayNeedTLS {
+		return nil
+	}
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, c.Base+"/healthz", nil)
+	if err != nil {
+		return err
+	}
+	response, err := c.Do(request)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	text, err := io.ReadAll(io.LimitReader(response.Body, maxResponse))
+	if strings.Contains(string(text), plainToTLS) {
+		return c.NotNode(response.Status, text)
+	}
+	return err
 }
 
 // Do sends a request to the node, and explains why it got no response.

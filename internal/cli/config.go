@@ -17,7 +17,6 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"klatch/internal/config"
-	"klatch/internal/setting"
 )
 
 const (
@@ -59,7 +58,7 @@ func ReadConfigTexts(cmd *cobra.Command, schema config.Schema) (config.Config, m
 		unreadable = fmt.Errorf("--config: %w", unreadable)
 	}
 	contents, problems := readSettings(schema, cmd.Flags(), path, text)
-	cfg, err := schema.Parse(contents.Merged, append(problems, unreadable)...)
+	cfg, err := schema.Parse(contents.Merged, append(problems, unreadable, refuseEmptyFlag(cmd.Flags(), "config"))...)
 	cfg.StorePassword = config.Secret(os.Getenv(storePasswordEnv))
 	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() { // a pipe can be read only once
 		cfg.File = config.NewFile(path, contents, func(text []byte) (config.Contents, error) {
@@ -72,7 +71,7 @@ func ReadConfigTexts(cmd *cobra.Command, schema config.Schema) (config.Config, m
 }
 
 // readSettings merges raw settings from the flags, the environment and the text of the file at path, in that order of
-// precedence. It returns errors in any source as problems.
+// precedence. It returns errors in any source as problems, and so an empty value that would erase another.
 func readSettings(
 	schema config.Schema, flags *pflag.FlagSet, path string, file []byte,
 ) (_ config.Contents, problems []error) {
@@ -102,7 +101,13 @@ func readSettings(
 		}
 	}
 	written := maps.Clone(texts)
-	setBy := map[string]string{} // the variable that set each key
+	setBy := map[string]string{}             // the variable that set each key
+	givenByFlag := map[string]*settingFlag{} // by key
+	flags.Visit(func(f *pflag.Flag) {
+		if given, ok := f.Value.(*settingFlag); ok {
+			givenByFlag[given.setting.Key] = given
+		}
+	})
 	for _, entry := range os.Environ() {
 		name, text, _ := strings.Cut(entry, "=")
 		if !strings.HasPrefix(name, envPrefix) || notSettings[name] || strings.HasPrefix(name, SuppliedPrefix) {
@@ -121,14 +126,24 @@ func readSettings(
 			problems = append(problems,
 				fmt.Errorf("environment: %s and %s are the same setting: keep one", other, name))
 		}
+		if isBlank(text) && !isBlank(written[key]) {
+			if givenByFlag[key] == nil {
+				problems = append(problems, erasure(name, key+" in "+path))
+			}
+			continue
+		}
 		setBy[key] = name
 		texts[key] = text
 	}
-	flags.Visit(func(f *pflag.Flag) {
-		if setting, ok := f.Value.(*settingFlag); ok {
-			texts[setting.setting.Key] = setting.text
+	for _, key := range slices.Sorted(maps.Keys(givenByFlag)) {
+		flag := givenByFlag[key]
+		// An empty address turns its listener off, which exposes nothing.
+		if isBlank(flag.text) && !isBlank(texts[key]) && !flag.setting.IsListener {
+			problems = append(problems, erasure("--"+flag.setting.Flag(), cmp.Or(setBy[key], key+" in "+path)))
+			continue
 		}
-	})
+		texts[key] = flag.text
+	}
 	return config.Contents{Text: file, Written: written, Merged: texts}, problems
 }
 
@@ -167,7 +182,7 @@ func parseFile(schema config.Schema, path string, text []byte) (map[string]strin
 
 // flatten adds the settings under n to texts and their line numbers to lines, joining nested keys with dots.
 func flatten(schema config.Schema, n *yaml.Node, key string, texts map[string]string, lines map[string]int) error {
-	nested := slices.ContainsFunc(schema.Settings(), func(s setting.Setting) bool { return s.Key == key && s.IsYAML })
+	nested := isYAMLSetting(schema, key)
 	if n.Kind == yaml.MappingNode && len(n.Content) > 0 && !nested {
 		for i := 0; i < len(n.Content); i += 2 {
 			if err := flatten(schema, n.Content[i+1], strings.TrimPrefix(key+"."+n.Content[i].Value, "."), texts,

@@ -75,6 +75,11 @@ func isListSetting(schema config.Schema, key string) bool {
 	return slices.ContainsFunc(schema.Settings(), func(s setting.Setting) bool { return s.Key == key && s.IsList })
 }
 
+// isYAMLSetting reports whether key is a setting that takes a YAML document.
+func isYAMLSetting(schema config.Schema, key string) bool {
+	return slices.ContainsFunc(schema.Settings(), func(s setting.Setting) bool { return s.Key == key && s.IsYAML })
+}
+
 // joinLists concatenates two comma-separated lists, either of which may be empty.
 func joinLists(first, second string) string {
 	if first == "" || second == "" {
@@ -90,6 +95,10 @@ func ParseAssignments(schema config.Schema, assignments []string) (map[string]st
 		key, value, ok := strings.Cut(assignment, "=")
 		if !ok {
 			return nil, Usagef("--set %q: use key=value, such as limits.rate=500", assignment)
+		}
+		// If "$(cat rules.yaml)" fails, the tenant must not lose the rules that keep its personal pages private.
+		if isBlank(value) && isYAMLSetting(schema, key) {
+			return nil, Usagef("--set %s is empty: for none, use --set '%[1]s=[]'", key)
 		}
 		if previous, twice := texts[key]; isListSetting(schema, key) {
 			value = joinLists(previous, value)

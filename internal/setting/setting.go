@@ -50,10 +50,11 @@ func (s Setting) Flag() string { return cmp.Or(s.Short, s.Key) }
 
 // Value parses and validates a setting and stores it in a field.
 type Value struct {
-	Bounds   string // the valid range, if any
-	IsList   bool   // a comma-separated list
-	IsSwitch bool   // a boolean
-	IsYAML   bool   // a YAML document, which the configuration file contains as a nested value
+	Bounds     string // the valid range, if any
+	IsList     bool   // a comma-separated list
+	IsSwitch   bool   // a boolean
+	IsListener bool   // a listen address, or empty for none
+	IsYAML     bool   // a YAML document, which the configuration file contains as a nested value
 
 	Set    func(text string) error // parses text into the field; no effect on error
 	Check  func() error            // validates the field's current value

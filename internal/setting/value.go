@@ -75,7 +75,9 @@ func ValidText(field *string, accepts string, valid func(string) bool) Value {
 
 // Address accepts a listen address. An empty value disables the listener.
 func Address(field *string) Value {
-	return ValidText(field, "host:port with a port from 0 to 65535, such as 127.0.0.1:7070", IsAddress)
+	v := ValidText(field, "host:port with a port from 0 to 65535, such as 127.0.0.1:7070", IsAddress)
+	v.IsListener = true
+	return v
 }
 
 // IsAddress reports whether [Address] accepts text.
