@@ -23,7 +23,7 @@ func TestExplainCommandIsForWhoeverMayPurge(t *testing.T) {
 		"api-tokens": fileWith(t, lines),
 		"rules":      "[{name: carts, match: {cookie: cart}, bypass: true}]",
 		"origin.url": serve(t, func(w http.ResponseWriter, _ *http.Request) {
-			w.Header().Set("Cache-Control", "max-age=3600")
+			w.Header().Set("Cache-Control", "public, max-age=3600")
 		}),
 	})
 	n.send(t, "proxy", "shop.example:8080", http.MethodGet, "/", "")

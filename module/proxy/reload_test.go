@@ -67,7 +67,7 @@ func withFile(t *testing.T) func(*config.Config) {
 
 func TestReloadedRuleStopsLeak(t *testing.T) {
 	given := texts{"origin.url": serve(t, func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Cache-Control", "max-age=3600")
+		w.Header().Set("Cache-Control", "public, max-age=3600")
 		_, _ = io.WriteString(w, r.Header.Get("Cookie"))
 	})}
 	file := withFile(t)

@@ -38,7 +38,7 @@ func TestProxyAppliesRulesToAPIPurgesAndKnowsSessionCookie(t *testing.T) {
 	var fetches atomic.Int64
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		fetches.Add(1)
-		w.Header().Set("Cache-Control", "max-age=3600")
+		w.Header().Set("CDN-Cache-Control", "max-age=3600") // enough for any cookie but the session's
 		_, _ = w.Write([]byte("tea"))
 	}))
 	t.Cleanup(origin.Close)

@@ -14,12 +14,12 @@ func twoUsers(t *testing.T, cluster *Cluster) {
 		credentials string // header field that carries the credentials
 		control     string
 		setsCookie  bool
-		shared      bool // RFC 9111 permits sharing the response
+		shared      bool // the origin has made the response fresh, and meant it for shared caches
 	}{
 		{credentials: "Authorization", control: "max-age=60"},
 		{credentials: "Authorization", control: "max-age=60, public", shared: true},
 		{credentials: "Authorization", control: "s-maxage=60", shared: true},
-		{credentials: "Authorization", control: "max-age=60, must-revalidate", shared: true},
+		{credentials: "Authorization", control: "max-age=60, must-revalidate"},
 		{credentials: "Authorization", control: "max-age=60, private"},
 		{credentials: "Authorization", control: "max-age=60, public, private"},
 		{credentials: "Authorization", control: "no-store"},
@@ -27,11 +27,14 @@ func twoUsers(t *testing.T, cluster *Cluster) {
 		{credentials: "Authorization", control: "must-revalidate"},
 		{credentials: "Authorization"},
 		{credentials: "X-Api-Key"},
+		{credentials: "X-Api-Key", control: "max-age=60"},
 		{credentials: "Cookie"},
 		{credentials: "Cookie", control: "max-age=0"},
 		{credentials: "Cookie", control: "must-revalidate"},
 		{credentials: "Cookie", control: "public, max-age=60", setsCookie: true, shared: true},
-		{credentials: "Cookie", control: "max-age=60", shared: true},
+		{credentials: "Cookie", control: "max-age=60"},
+		{credentials: "Cookie", control: "public"},
+		{credentials: "Cookie", control: "public, max-age=0"},
 		{credentials: "Cookie", control: "max-age=60", setsCookie: true},
 		{credentials: "Cookie", control: "max-age=60, private"},
 		{credentials: "Cookie", control: "no-cache"},

@@ -58,7 +58,7 @@ const (
 
 // newDiskTier opens the file cache. The caller must call run, and close the files once it returns.
 func newDiskTier(opts *Options, tasks *tasks) (*diskTier, error) {
-	files, err := filecache.Open(opts.Disk)
+	files, err := filecache.Open(opts.Disk, httpcache.SharingVersion)
 	if err != nil {
 		return nil, err
 	}

@@ -30,7 +30,7 @@ func TestExplanationPredictsTheCache(t *testing.T) {
 	requests := map[string]string{
 		"Accept: */*":             "",
 		"Range: bytes=0-1":        "",
-		"Cookie: member=guest":    "",
+		"Cookie: member=guest":    "credentials",
 		"Cookie: member=ann":      "rule 1 (secret-members)",
 		"Authorization: a":        "credentials",
 		"Cache-Control: no-store": "request-no-store",
@@ -39,12 +39,13 @@ func TestExplanationPredictsTheCache(t *testing.T) {
 	responses := map[string]string{
 		"": "",
 		"Cache-Control: public, max-age=0, stale-while-revalidate=9": "",
-		"Cache-Control: public":           "no-lifetime",
-		"Cache-Control: public, no-cache": "no-cache",
-		"Cache-Control: private":          "private",
-		"Set-Cookie: a=1":                 "set-cookie",
-		"Vary: *":                         "vary-any",
-		"Draft: 1":                        "rule 3 (secret-drafts)",
+		"Cache-Control: public, max-age=60":                          "",
+		"Cache-Control: public":                                      "no-lifetime",
+		"Cache-Control: public, no-cache":                            "no-cache",
+		"Cache-Control: private":                                     "private",
+		"Set-Cookie: a=1":                                            "set-cookie",
+		"Vary: *":                                                    "vary-any",
+		"Draft: 1":                                                   "rule 3 (secret-drafts)",
 	}
 	for request, byRequest := range requests {
 		for response, byResponse := range responses {

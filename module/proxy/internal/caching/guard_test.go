@@ -212,7 +212,7 @@ func TestProxyKeepsPageAfterFailedReload(t *testing.T) {
 func TestProxyWithholdsVaryCookieFromPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes, _ := threeProxies(t, func(w http.ResponseWriter, r *http.Request) {
-			set(w.Header(), "Cache-Control: max-age=60", "Vary: Cookie")
+			set(w.Header(), "Cache-Control: s-maxage=60", "Vary: Cookie")
 			_, _ = io.WriteString(w, r.Header.Get("Cookie"))
 		})
 		request := httptest.NewRequest(http.MethodGet, "http://shop.example/", nil)

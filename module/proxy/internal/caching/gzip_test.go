@@ -40,19 +40,22 @@ func wantGzip(t *testing.T, reply *httptest.ResponseRecorder, want bool) {
 }
 
 func TestGzipAppliesOnlyToSharedText(t *testing.T) {
+	const shared = "Cache-Control: public, max-age=60"
 	const cookie = "Cookie: sid=1"
 	for _, c := range []struct {
 		request, response, rules string
 		want                     bool
 	}{
 		{want: true},
-		{request: cookie, want: true},
+		{request: cookie, response: shared, want: true},
 		{response: "Cache-Control: no-cache", want: true},
 		{response: "Content-Type: image/svg+xml; charset=utf-8", want: true},
 		{response: "Vary: Cookie", want: true},
-		{request: cookie, rules: "[key-cookies: currency]", want: true},
+		{request: cookie, response: shared, rules: "[key-cookies: currency]", want: true},
 
 		{request: cookie, rules: "[key-cookies: sid]"},
+		{request: cookie},
+		{request: cookie, response: shared, rules: "[vary: Cookie]"},
 		{request: cookie, response: "Vary: Cookie"},
 		{request: cookie, response: "Cache-Control: no-cache"},
 		{request: "Authorization: Bearer a"},

@@ -30,7 +30,11 @@ func TestCacheStatusTellsWhyAResponseWasNotStored(t *testing.T) {
 			o.MaxObject = 1 << 10
 			o.Details = true
 		})
-		got := send(p, http.MethodGet, "/tea", "Cookie: sid=1").Header().Get("Cache-Status")
+		var request []string
+		if want == "credentials" {
+			request = []string{"Cookie: sid=1"}
+		}
+		got := send(p, http.MethodGet, "/tea", request...).Header().Get("Cache-Status")
 		if !strings.Contains(got, "detail="+want) {
 			t.Errorf("%q: Cache-Status = %s, want the detail %s", fields, got, want)
 		}

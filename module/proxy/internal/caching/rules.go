@@ -18,8 +18,12 @@ func applyRules(r *http.Request, site *Site) (effect *rules.Effect, uncacheable 
 		uncacheable = httpcache.Bypass
 	}
 	effect.Filter(r, uncacheable == "")
-	if uncacheable == "" && rules.HasCookie(r.Header, site.SessionCookie) {
+	switch {
+	case uncacheable != "":
+	case rules.HasCookie(r.Header, site.SessionCookie):
 		httpcache.MarkSession(r.Header)
+	case effect.KeysByAllCookies(r.Header):
+		httpcache.MarkKeyed(r.Header)
 	}
 	return effect, uncacheable
 }

@@ -23,7 +23,7 @@ func TestRulesRecognizeEveryReadingOfCookie(t *testing.T) {
 			"theme": "[{ignore-cookies: theme}]", "klatch": "",
 		} {
 			synctest.Test(t, func(t *testing.T) {
-				s := newRuledSite(t, list, anHour)
+				s := newRuledSite(t, list, anHourShared)
 				cookie := strings.Replace(spelling, "NAME", name, 1)
 				s.miss("/", "Cookie: "+cookie)
 				if got := send(s.testProxy, http.MethodGet, "/").Body.String(); got != "/" {

@@ -90,11 +90,14 @@ func (s *ruledSite) wantBody(reply *httptest.ResponseRecorder, want string) {
 	}
 }
 
-const anHour = "Cache-Control: max-age=3600"
+const (
+	anHour       = "Cache-Control: max-age=3600"
+	anHourShared = "CDN-Cache-Control: max-age=3600" // also with cookies, except the session's
+)
 
 func TestRulesBypassKeepsCartsApart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newRuledSite(t, "", anHour)
+		s := newRuledSite(t, "", anHourShared)
 		s.miss("/cart", "Cookie: cart=ann") // stored for everyone, since the origin omits Vary
 		setRules(t, s.testProxy, `[{preset: tracking}, {match: {cookie: cart}, bypass: true}]`)
 		s.wantBody(s.miss("/cart"), "/cart")
@@ -106,7 +109,7 @@ func TestRulesBypassKeepsCartsApart(t *testing.T) {
 
 func TestRulesHideIgnoredInputFromOrigin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newRuledSite(t, `[{preset: tracking}, {ignore-no-cache: true}]`, anHour, "Vary: Cookie")
+		s := newRuledSite(t, `[{preset: tracking}, {ignore-no-cache: true}]`, anHourShared, "Vary: Cookie")
 		s.wantBody(s.miss("/tea?a=1&gclid=evil&b=2", "Cookie: _ga=evil; lang=de"), "/tea?a=1&b=2 lang=de")
 		for i := range 100 {
 			s.hit(fmt.Sprint("/tea?a=1&b=2&gclid=", i), fmt.Sprint("Cookie: lang=de; _gid=", i),
@@ -257,7 +260,7 @@ func TestRulesSurviveRevalidation(t *testing.T) {
 
 func TestRulesExtendKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newRuledSite(t, `[{vary: X-Country, key-cookies: currency}]`, anHour)
+		s := newRuledSite(t, `[{vary: X-Country, key-cookies: currency}]`, anHourShared)
 		s.miss("/", "X_Country: evil")
 		if got := s.last.Header["X_country"]; got != nil {
 			t.Errorf("the origin received the alias X_Country: %v", got)
@@ -325,7 +328,7 @@ func TestSessionCookieMakesRequestPrivate(t *testing.T) {
 		"max-age=60": false, "max-age=60, must-revalidate": false, "public, max-age=60": true, "s-maxage=60": true,
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			s := newRuledSite(t, "", "Cache-Control: "+control)
+			s := newRuledSite(t, "", "CDN-Cache-Control: "+control) // enough for any other cookie
 			s.wantBody(s.miss("/", "Cookie: a=1; klatch=ann"), "/ a=1; klatch=ann")
 			s.expect(!shared, "/")
 			s.expect(!shared, "/", "Cookie: klatch=bob")
@@ -386,7 +389,7 @@ func fiftyRules() string {
 // repeatedHit returns a function that serves a hit to a browser with a tracking parameter and cookies.
 func repeatedHit(t testing.TB, text string) func() {
 	p := newLocalProxy(t, func(*http.Request) *http.Response {
-		return localResponse(http.StatusOK, make([]byte, 1024), anHour)
+		return localResponse(http.StatusOK, make([]byte, 1024), anHourShared)
 	})
 	setRules(t, p, text)
 	r := httptest.NewRequest(http.MethodGet, "http://shop.example/products/Tea", nil)

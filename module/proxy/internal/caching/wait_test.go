@@ -47,6 +47,9 @@ func TestProxyDoesNotSerializeVariants(t *testing.T) {
 						return localResponse(http.StatusOK, []byte(r.Header.Get(field)), "Cache-Control: "+control,
 							"Vary: "+field, `ETag: "`+r.Header.Get(field)+`"`)
 					})
+					if field == "Cookie" {
+						setRules(t, p, "[vary: Cookie]") // or these responses would not be stored
+					}
 					if took := longest(t, p, field, numbered("a=", 0, 40)...); took > 2*originTime {
 						t.Errorf("the first clients wait up to %s", took)
 					}

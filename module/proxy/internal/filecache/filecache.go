@@ -55,15 +55,17 @@ type Options struct {
 // Cache is a bounded set of files. It is safe for concurrent use, except that calls to Put and Trim must be
 // serialized.
 type Cache struct {
-	opts Options
-	lock *os.File // held while open to exclude other processes
+	opts   Options
+	ending string   // of the names of this version's files
+	lock   *os.File // held while open to exclude other processes
 
 	bytes atomic.Int64   // total disk usage
 	sizes *simplelru.LRU // disk usage by file name, in order of writing
 }
 
-// Open opens the cache, keeping any values already in the directory. The caller must call Close.
-func Open(opts Options) (_ *Cache, err error) {
+// Open opens the cache. It keeps the values in the directory that were written with the same version, and deletes the
+// others. The caller must call Close.
+func Open(opts Options, version int) (_ *Cache, err error) {
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("cache in %s: %w", opts.Dir, err)
@@ -82,7 +84,7 @@ func Open(opts Options) (_ *Cache, err error) {
 		}
 		return nil, errors.Join(err, lock.Close())
 	}
-	c := &Cache{opts: opts, lock: lock}
+	c := &Cache{opts: opts, ending: fmt.Sprintf(".%d%s", version, suffix), lock: lock}
 	if err := c.adopt(); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
@@ -102,6 +104,10 @@ func (c *Cache) adopt() error {
 	var files []fs.FileInfo
 	for _, entry := range entries {
 		if !strings.HasSuffix(entry.Name(), suffix) {
+			continue
+		}
+		if !strings.HasSuffix(entry.Name(), c.ending) {
+			_ = os.Remove(c.path(entry.Name())) // on failure, it is never read, and the next Open tries again
 			continue
 		}
 		file, err := entry.Info()
@@ -129,7 +135,7 @@ func (c *Cache) Bytes() int64 { return c.bytes.Load() }
 
 // Get returns the value for key. It returns false if the value is missing or fails its checksum.
 func (c *Cache) Get(key string) ([]byte, bool) {
-	file, err := os.ReadFile(c.path(fileName(key)))
+	file, err := os.ReadFile(c.path(c.fileName(key)))
 	if err != nil || len(file) < crc32.Size {
 		return nil, false
 	}
@@ -146,7 +152,7 @@ func (c *Cache) Put(key string, value []byte) error {
 	}
 	// Write and rename, so that readers never see a partial file. The checksum catches torn writes after a power
 	// failure.
-	unfinished, name := c.path("unfinished"), fileName(key)
+	unfinished, name := c.path("unfinished"), c.fileName(key)
 	err := os.WriteFile(unfinished, value, fileMode)
 	if err == nil {
 		err = os.Rename(unfinished, c.path(name))
@@ -164,7 +170,7 @@ func (c *Cache) Put(key string, value []byte) error {
 }
 
 // Remove deletes the value for key. Its size stays accounted for until eviction.
-func (c *Cache) Remove(key string) { _ = os.Remove(c.path(fileName(key))) } // ignore a missing file
+func (c *Cache) Remove(key string) { _ = os.Remove(c.path(c.fileName(key))) } // ignore a missing file
 
 // Trim evicts values until MinFree bytes are free on the disk.
 func (c *Cache) Trim() { c.makeRoom(0) }
@@ -195,9 +201,9 @@ func (c *Cache) remove(name, size any) {
 
 func (c *Cache) path(name string) string { return filepath.Join(c.opts.Dir, name) }
 
-func fileName(key string) string {
+func (c *Cache) fileName(key string) string {
 	sum := sha256.Sum256([]byte(key))
-	return hex.EncodeToString(sum[:]) + suffix
+	return hex.EncodeToString(sum[:]) + c.ending
 }
 
 // onDisk rounds size up to whole blocks.

@@ -17,7 +17,7 @@ func free(bytes int64) func(disk.Space) int64 { return func(disk.Space) int64 { 
 // open opens a cache that is closed after the test.
 func open(t *testing.T, dir string, maxBytes int64) *Cache {
 	t.Helper()
-	c, err := Open(Options{Dir: dir, MaxBytes: maxBytes, MinFree: free(0)})
+	c, err := Open(Options{Dir: dir, MaxBytes: maxBytes, MinFree: free(0)}, 1)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -78,7 +78,7 @@ func TestOpenAdoptsExistingFiles(t *testing.T) {
 	for i := range 20 {
 		put(t, first, fmt.Sprint(i), fmt.Sprint("value ", i))
 	}
-	if _, err := Open(Options{Dir: dir, MaxBytes: 1 << 20}); !errors.Is(err, ErrInUse) {
+	if _, err := Open(Options{Dir: dir, MaxBytes: 1 << 20}, 1); !errors.Is(err, ErrInUse) {
 		t.Fatalf("second Open = %v, want ErrInUse", err)
 	}
 	if err := first.Close(); err != nil {
@@ -102,7 +102,7 @@ func TestGetTreatsCorruptFileAsMiss(t *testing.T) {
 		"zeros":     func(path string) error { return os.WriteFile(path, make([]byte, 9), fileMode) },
 	} {
 		put(t, c, name, "value")
-		if err := corrupt(c.path(fileName(name))); err != nil {
+		if err := corrupt(c.path(c.fileName(name))); err != nil {
 			t.Fatal(err)
 		}
 		if got, ok := c.Get(name); ok {

@@ -16,43 +16,80 @@ type Credentials uint8
 const (
 	// Anonymous requests carry no user identity.
 	Anonymous Credentials = iota
-	// Known requests carry a cookie or a field such as X-Api-Key. They are served from the cache only if the response
-	// is public or has an explicit lifetime.
+	// Keyed requests carry only cookies that are part of their cache key, so visitors with other cookies cannot get
+	// their responses. They are served from the cache only if the response is public or has an explicit lifetime.
+	Keyed
+	// Known requests carry another cookie, or a field such as X-Api-Key. They are served from the cache only if the
+	// origin has made the response fresh, and addressed shared caches: with public, s-maxage or a targeted field.
 	Known
-	// Authorized requests carry Authorization or a client certificate (Client-Cert, RFC 9440). They are served from the
-	// cache only if the response has public, s-maxage, or must-revalidate with a lifetime (RFC 9111, section 3.5).
+	// Authorized requests carry Authorization, a client certificate (Client-Cert, RFC 9440) or a session cookie. They
+	// are like Known ones, but need public or s-maxage even in a targeted field. RFC 9111, section 3.5, also accepts
+	// must-revalidate, but origins send that with personal pages too.
 	Authorized
 )
+
+// SharingVersion identifies the rules by which responses to requests with credentials are stored. A [Head] does not say
+// whose request fetched it, so one that was stored under another version may be personal, and must not be restored.
+const SharingVersion = 1
+
+// These fields mark a request. They are not valid field names, so they cannot come from a client.
+// [Policy.PrepareRequest] removes them.
+const (
+	sessionField = ":session"
+	keyedField   = ":keyed"
+)
+
+// MarkSession makes a request count as [Authorized], for a cache that recognizes its session cookie.
+func MarkSession(request http.Header) { request[sessionField] = nil }
+
+// MarkKeyed makes a request's cookies count as [Keyed], for a cache that has all of them in its key.
+func MarkKeyed(request http.Header) { request[keyedField] = nil }
+
+func marked(request http.Header, field string) bool {
+	_, found := request[field]
+	return found
+}
 
 // Credentials returns the strongest credentials of a request.
 func (p *Policy) Credentials(request http.Header) Credentials {
 	if authorized(request) {
 		return Authorized
 	}
-	for name, lines := range request {
-		if name == "Cookie" && joinCookies(lines) != "" || name != "Cookie" && identity.Possible(name) {
+	for name := range request {
+		if name != "Cookie" && name != keyedField && identity.Possible(name) {
 			return Known
 		}
 	}
-	return Anonymous
+	switch {
+	case joinCookies(request["Cookie"]) == "":
+		return Anonymous
+	case marked(request, keyedField):
+		return Keyed
+	}
+	return Known
 }
 
 func authorized(request http.Header) bool {
-	return request["Authorization"] != nil || request["Client-Cert"] != nil || inSession(request)
+	return request["Authorization"] != nil || request["Client-Cert"] != nil || marked(request, sessionField)
 }
 
-// audience returns the strongest credentials that r may be served to. Only an explicit lifetime, not a heuristic one,
-// permits serving requests with credentials.
+// audience returns the strongest credentials that r may be served to.
+//
+// Neither public nor max-age is enough on its own. Express's res.sendFile sends a user's invoice with "public,
+// max-age=0", Symfony's file responses have just "public", and max-age on a personal page is meant for the browser.
 func (r *Response) audience() Credentials {
+	c := &r.control
+	hasLifetime := r.statesLifetime() && r.lifetime > 0
+	fresh := hasLifetime && r.lifetime > r.initialAge && !c.noCache
 	switch {
-	case r.control.public:
+	case fresh && (c.public || c.sharedMaxAge):
 		return Authorized
-	case !r.statesLifetime() || r.lifetime <= 0:
-		return Anonymous
-	case r.control.sharedMaxAge || r.control.mustRevalidate:
-		return Authorized
+	case fresh && c.targeted:
+		return Known
+	case hasLifetime || c.public:
+		return Keyed
 	}
-	return Known
+	return Anonymous
 }
 
 // statesLifetime reports whether the origin gave r an explicit lifetime.
@@ -60,15 +97,15 @@ func (r *Response) statesLifetime() bool {
 	return r.control.maxAge != absent || original(r.Header, "Expires") != nil && !r.control.targeted
 }
 
-// admits reports whether the request is in r's audience.
+// admits reports whether the request is in r's audience. For the wider audiences, it need not look at every field.
 func (r *Response) admits(request http.Header) bool {
 	switch r.shared {
 	case Authorized:
-		return r.control.public || r.control.sharedMaxAge || !inSession(request)
+		return true
 	case Known:
 		return !authorized(request)
 	}
-	return r.policy.Credentials(request) == Anonymous
+	return r.policy.Credentials(request) <= r.shared
 }
 
 // VariesByCredentials reports whether Vary lists a field that carries credentials, such as Cookie. If so, the [Head]

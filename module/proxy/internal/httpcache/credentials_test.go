@@ -13,6 +13,7 @@ func TestAudience(t *testing.T) {
 			"Accept: text/html", "User-Agent: x", "Sec-Fetch-User: ?1", "X-Request-Id: 1",
 			"Cookie: ",
 		},
+		Keyed: {"Cookie: currency=EUR"},
 		Known: {
 			"Cookie: _ga=1; user=ann", "Cookie: user=ann", "X-Api-Key: ann", "X-Auth-Token: ann", "Remote-User: ann",
 			"Klatch-Session: ann", "X-Username: ann", "X-Authtoken: ann", "X-Ms-Client-User: ann", "X-Sid: ann",
@@ -35,23 +36,34 @@ func TestAudience(t *testing.T) {
 		{[]string{"Expires: Thu, 19 Nov 1981 08:52:00 GMT", changed}, Anonymous},
 		{[]string{"CDN-Cache-Control: must-revalidate", "Cache-Control: max-age=60", changed}, Anonymous},
 		{[]string{"CDN-Cache-Control: no-cache", "Expires: {+60}", changed}, Anonymous},
-		{[]string{"Cache-Control: max-age=60"}, Known},
-		{[]string{"Cache-Control: max-age=60, proxy-revalidate"}, Known},
-		{[]string{"Cache-Control: max-age=60, immutable"}, Known},
-		{[]string{"Expires: {+60}"}, Known},
+		{[]string{"Cache-Control: max-age=60"}, Keyed},
+		{[]string{"Cache-Control: max-age=60, proxy-revalidate"}, Keyed},
+		{[]string{"Cache-Control: max-age=60, must-revalidate"}, Keyed},
+		{[]string{"Cache-Control: max-age=60, immutable"}, Keyed},
+		{[]string{"Expires: {+60}"}, Keyed},
+		{[]string{"Cache-Control: public", changed}, Keyed},
+		{[]string{"Cache-Control: public, max-age=0", changed}, Keyed},
+		{[]string{"Cache-Control: public, max-age=0, stale-while-revalidate=60"}, Keyed},
+		{[]string{"Cache-Control: public, max-age=60, no-cache", changed}, Keyed},
+		{[]string{"Cache-Control: public, max-age=60", "Age: 60", changed}, Keyed},
+		{[]string{"Cache-Control: public", "Expires: 0", changed}, Keyed},
 		{[]string{"CDN-Cache-Control: max-age=60", "Cache-Control: private"}, Known},
+		{[]string{"CDN-Cache-Control: max-age=60, must-revalidate"}, Known},
 		{[]string{"Surrogate-Control: max-age=60"}, Known},
-		{[]string{"Cache-Control: public", changed}, Authorized},
-		{[]string{"Cache-Control: public, max-age=0", changed}, Authorized},
+		{[]string{"Cache-Control: public, max-age=60"}, Authorized},
+		{[]string{"Cache-Control: public", "Expires: {+60}"}, Authorized},
 		{[]string{"Cache-Control: s-maxage=60"}, Authorized},
-		{[]string{"Cache-Control: max-age=60, must-revalidate"}, Authorized},
-		{[]string{"CDN-Cache-Control: max-age=60, must-revalidate"}, Authorized},
+		{[]string{"Cache-Control: max-age=0, s-maxage=60"}, Authorized},
+		{[]string{"CDN-Cache-Control: public, max-age=60"}, Authorized},
 	} {
 		p := New(Options{Surrogate: "klatch"})
 		left := mustStore(t, p, test.response...)
 		for grade, all := range credentials {
 			for _, line := range all {
 				request := fields(line)
+				if line != "Cookie: _ga=1; user=ann" && line != "Cookie: user=ann" {
+					MarkKeyed(request) // which must not weaken any other credentials
+				}
 				if got := p.Credentials(request); got != grade {
 					t.Fatalf("%s: credentials %d, want %d", line, got, grade)
 				}
@@ -121,7 +133,7 @@ func TestFreshenKeepsResponseAfterPrivateUpdate(t *testing.T) {
 func TestVaryByCookie(t *testing.T) {
 	p := New(Options{})
 	store := func(cookies string) *Response {
-		x := got(http.StatusOK, "Cache-Control: max-age=60", "Vary: Cookie")
+		x := got(http.StatusOK, "Cache-Control: s-maxage=60", "Vary: Cookie")
 		x.Request = fields(cookies)
 		return p.Store(x).Response
 	}

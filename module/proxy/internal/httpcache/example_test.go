@@ -164,8 +164,8 @@ func ExamplePolicy_Credentials() {
 	}
 	// Output:
 	// 0
-	// 1
 	// 2
+	// 3
 }
 
 func ExamplePolicy_PrepareRequest() {

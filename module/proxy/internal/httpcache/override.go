@@ -148,16 +148,3 @@ func (r *Response) Updated(newer http.Header) http.Header {
 	maps.Copy(header, newer)
 	return header
 }
-
-// sessionField marks a request for MarkSession. It is not a valid field name, so it cannot come from a client.
-const sessionField = ":session"
-
-// MarkSession marks a request as belonging to a session, for a cache that recognizes the session cookie. The request
-// then counts as [Authorized], and shares only responses with public or s-maxage. [Policy.PrepareRequest] removes the
-// mark.
-func MarkSession(request http.Header) { request[sessionField] = nil }
-
-func inSession(request http.Header) bool {
-	_, marked := request[sessionField]
-	return marked
-}

@@ -50,7 +50,7 @@ func New(opts Options) *Policy {
 // PrepareRequest modifies a request header before it is forwarded to the origin. If [Options].Surrogate is set, it
 // advertises Surrogate-Control support by adding Surrogate-Capability.
 func (p *Policy) PrepareRequest(header http.Header) {
-	delete(header, sessionField)
+	remove(header, sessionField, keyedField)
 	if p.opts.Surrogate != "" {
 		header.Add("Surrogate-Capability", p.opts.Surrogate+`="Surrogate/1.0"`)
 	}

@@ -69,7 +69,9 @@ func (r *Response) decide(requested demand, now time.Time) Decision {
 		}
 	case r.control.mustValidate():
 		d.Forward = Stale
-	case requested.maxStale != absent && -d.TTL <= requested.maxStale && !r.control.limitsStale() &&
+	// An origin that gives no lifetime wants to see each request, for example to check that a signed link is still
+	// valid. A client cannot waive that.
+	case requested.maxStale != absent && -d.TTL <= requested.maxStale && !r.control.limitsStale() && r.lifetime > 0 &&
 		(requested.maxAge == absent || age <= requested.maxAge):
 	case r.refreshes(now) && requested.maxAge == absent && requested.minFresh == absent:
 		d.Action = UseAndRefresh

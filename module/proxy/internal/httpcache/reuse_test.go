@@ -220,7 +220,7 @@ func BenchmarkHit(b *testing.B) {
 func TestHitsDoNotAllocate(t *testing.T) {
 	p := New(Options{})
 	x := got(200, "Cache-Control: max-age=60", "Vary: Accept-Encoding")
-	x.Request = fields("Accept-Encoding: gzip, br", "Cache-Control: max-age=60", "Pragma: no-cache")
+	x.Request = fields("Accept-Encoding: gzip, br", "Cache-Control: max-age=60", "Pragma: no-cache", "Cf-Ray: 1")
 	variants := []*Response{p.Store(x).Response}
 	if n := testing.AllocsPerRun(100, func() {
 		if p.Reuse("GET", x.Request, Select(variants, x.Request), noon).Action != Use {

@@ -182,7 +182,7 @@ func TestStoreStripsFields(t *testing.T) {
 
 func TestRestoreRoundTrip(t *testing.T) {
 	p := New(Options{})
-	x := got(200, "Cache-Control: max-age=60, stale-while-revalidate=5", "Vary: Accept", `ETag: "a"`,
+	x := got(200, "Cache-Control: public, max-age=60, stale-while-revalidate=5", "Vary: Accept", `ETag: "a"`,
 		"Last-Modified: {-60}",
 		`Cache-Groups: "g", "h"`, "Surrogate-Key: one two", "Cache-Tag: three,four", "Age: 7")
 	x.Request = fields("Accept: text/html", "Cookie: secret=1")

@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"maps"
 	"net/http"
+	"slices"
 	"strings"
 
 	"klatch/module/proxy/internal/origins"
@@ -136,18 +137,43 @@ func (e *Effect) KeysByCookie(request http.Header) bool {
 	return e != nil && e.actions.KeyCookies != nil && len(e.appendKeyCookies(make([]byte, 0, 256), request)) > 0
 }
 
+// KeysByAllCookies reports whether the request has cookies, and key-cookies or vary makes all of them part of its key.
+func (e *Effect) KeysByAllCookies(request http.Header) bool {
+	switch {
+	case e == nil || request["Cookie"] == nil:
+		return false
+	case slices.Contains(e.actions.Vary, "Cookie"):
+		return true
+	case e.actions.KeyCookies == nil:
+		return false
+	}
+	for _, line := range request["Cookie"] {
+		for cookie := range strings.SplitSeq(line, ";") {
+			if strings.TrimSpace(cookie) != "" && !e.keysBy(cookie) {
+				return false
+			}
+		}
+	}
+	return true
+}
+
 func (e *Effect) appendKeyCookies(cookies []byte, request http.Header) []byte {
 	for _, line := range request["Cookie"] {
 		for cookie := range strings.SplitSeq(line, ";") {
-			var found hits
-			e.list.cookieKey.findPair(cookie, &found)
-			e.list.cookieKey.findHidden(cookie, inCookie, &found)
-			if found.plain.intersects(&e.matched) {
+			if e.keysBy(cookie) {
 				cookies = append(append(cookies, strings.TrimSpace(cookie)...), ';')
 			}
 		}
 	}
 	return cookies
+}
+
+// keysBy reports whether key-cookies matches a cookie in its wire form.
+func (e *Effect) keysBy(cookie string) bool {
+	var found hits
+	e.list.cookieKey.findPair(cookie, &found)
+	e.list.cookieKey.findHidden(cookie, inCookie, &found)
+	return found.plain.intersects(&e.matched)
 }
 
 // combine merges the actions of the given rules.

@@ -2,7 +2,10 @@
 // their own fields, so it is a heuristic that goes by the words in a field's canonical name.
 package identity
 
-import "strings"
+import (
+	"bytes"
+	"strings"
+)
 
 // Likely reports whether a field states who the user is, or proves it, as X-Webauth-User and Cf-Access-Jwt-Assertion
 // do. It does not allocate.
@@ -52,28 +55,35 @@ func cutWord(name string) (word, rest string) {
 }
 
 // Possible reports whether a field may identify the user, as Cookie and X-Api-Key may. It includes the [Likely] ones.
+// It does not allocate, unless the name is unusually long.
 func Possible(name string) bool {
 	switch name {
 	// Fast path for common fields.
-	case "Accept", "Accept-Encoding", "Accept-Language", "Cache-Control", "Connection", "Priority", "Referer",
-		"Upgrade-Insecure-Requests", "User-Agent", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto":
+	case "Accept", "Accept-Encoding", "Accept-Language", "Cache-Control", "Connection", "If-Modified-Since",
+		"If-None-Match", "Pragma", "Priority", "Referer", "Upgrade-Insecure-Requests", "User-Agent", "Via",
+		"X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Port", "X-Forwarded-Proto", "X-Real-Ip", "X-Request-Id":
 		return false
 	}
 	if strings.HasPrefix(name, "Sec-") {
 		return false
 	}
-	lower := strings.ToLower(name)
+	lower := append(make([]byte, 0, 64), name...)
+	for i, c := range lower {
+		if 'A' <= c && c <= 'Z' {
+			lower[i] = c - 'A' + 'a'
+		}
+	}
 	for _, part := range [...]string{
 		"access", "account", "assertion", "auth", "bearer", "cert", "cookie", "cred", "customer", "dpop", "identity",
 		"jwt", "key", "login", "mail", "member", "openid", "pass", "principal", "secret", "session", "sign",
 		"token", "user",
 	} {
-		if strings.Contains(lower, part) {
+		if bytes.Contains(lower, []byte(part)) {
 			return true
 		}
 	}
-	for word := range strings.SplitSeq(lower, "-") {
-		if word == "pin" || word == "sid" {
+	for word := range strings.SplitSeq(name, "-") {
+		if strings.EqualFold(word, "pin") || strings.EqualFold(word, "sid") {
 			return true
 		}
 	}
