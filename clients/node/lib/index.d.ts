@@ -25,7 +25,7 @@ export interface KlatchStoreOptions extends ConnectionOptions {
 }
 
 export interface KlatchHealth {
-  /** Whether some node is ready. */
+  /** Whether some node is ready, and the nodes are in one cluster. */
   available: boolean;
   /** `address` is an IP address with a port. A `learned` one comes from discovery. */
   nodes: {

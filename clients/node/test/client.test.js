@@ -277,20 +277,6 @@ testBoth("the return of a member is logged although it has left the list", async
   assert.equal(log.at(-1), `klatch: node b (${b.member.address}) is ready`);
 });
 
-testBoth("ready nodes of two clusters are logged once", async (t, fakeNode) => {
-  const [a, b, c] = await Promise.all(["x-a", "x-b", "y-c"].map((id) => fakeNode(t, id)));
-  const ready = c.probe;
-  c.probe = json(503, c.member);
-  const { round, log } = await connect(t, [a, b, c]);
-  const errors = () => log.filter((line) => line.includes("different clusters"));
-  assert.deepEqual(errors(), []);
-  c.probe = ready;
-  await round();
-  await round();
-  assert.equal(errors().length, 1);
-  assert.match(errors()[0], /x-a .* and y-c /);
-});
-
 testBoth("at most 64 calls wait for a lock, and leave room for its holder", async (t, fakeNode) => {
   const waiting = [];
   const node = await fakeNode(t, "a", {

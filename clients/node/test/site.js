@@ -20,7 +20,8 @@ const BINARY = process.env.KLATCH_BINARY || path.join(__dirname, "../../../bin/k
 /** Starts a klatch node, and returns its URL and a function that stops it. */
 function startNode(...flags) {
   const defaults = ["--store=memory:", "--http=127.0.0.1:0", "--admin=", "--gossip=off"];
-  const child = spawn(BINARY, ["serve", ...defaults, ...flags], { env: {}, stdio: ["ignore", "ignore", "pipe"] });
+  const kept = defaults.filter((setting) => !flags.some((flag) => flag.split("=")[0] === setting.split("=")[0]));
+  const child = spawn(BINARY, ["serve", ...kept, ...flags], { env: {}, stdio: ["ignore", "ignore", "pipe"] });
   const stop = () => child.kill("SIGKILL");
   process.on("exit", stop);
   return new Promise((resolve, reject) => {
@@ -205,6 +206,7 @@ async function copyToNewId(req) {
 }
 
 module.exports = {
+  BINARY,
   copyToNewId,
   inOrder,
   invoke,

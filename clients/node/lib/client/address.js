@@ -51,11 +51,6 @@ class Address {
     return this.usable && this.state === "ready";
   }
 
-  /** The part of the ID that all nodes of a cluster share, if it is known. */
-  get cluster() {
-    return this.id?.match(/^(.*)-/)?.[1];
-  }
-
   /** Orders addresses by health, the best first. */
   get rank() {
     return 2 * STATES.indexOf(this.state) + Number(this.suspect);
@@ -102,9 +97,11 @@ class Address {
 
   /**
    * Sends `GET /readyz`, and updates `state` from the result. A learned address that is not verified yet also gets
-   * `GET /v1/members`, to check that its node accepts the token.
+   * `GET /v1/members`, to check that its node accepts the token. If the node reports that it is ready, the result is
+   * the part of its ID that all nodes of its cluster share.
    */
   async probe() {
+    let cluster;
     try {
       const { status, body } = await this.#readiness();
       if (this.#closed) return;
@@ -115,6 +112,7 @@ class Address {
       this.name = textOf(body?.node);
       this.state = status === 200 ? "ready" : "not-ready";
       this.cause = textOf(body?.state) ?? `status ${status}`;
+      if (status === 200) cluster = this.id?.match(/^(.*)-/)?.[1];
       if (status !== 200 && !this.learned) {
         this.#transport.closeIdle();
         this.#reconnect();
@@ -130,6 +128,7 @@ class Address {
       this.#reconnect();
     }
     this.suspect = false;
+    return cluster;
   }
 
   /** Returns the members that this node lists. */

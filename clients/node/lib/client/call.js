@@ -149,4 +149,4 @@ function encode({ method, path, headers, body }, ms) {
   return { method, path, headers: { ...headers, "Content-Type": "application/json" }, body: JSON.stringify(body) };
 }
 
-module.exports = { Call };
+module.exports = { ATTEMPT_MS, Call };

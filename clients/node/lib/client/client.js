@@ -4,7 +4,7 @@ const { Console } = require("node:console");
 const { readFileSync } = require("node:fs");
 const { validateHeaderValue } = require("node:http");
 const { createSecureContext } = require("node:tls");
-const { Call } = require("./call.js");
+const { ATTEMPT_MS, Call } = require("./call.js");
 const { Cluster } = require("./cluster.js");
 const { KlatchError, checkOption, isFailure } = require("./errors.js");
 
@@ -47,20 +47,27 @@ class Client {
    *
    * Calls with the same `affinity` prefer the same node, which then has the session cached. `wait` is how many
    * milliseconds a lock, save or rotation may wait for the session's lock. A `logout` is attempted even in an outage.
+   * A job may log a user out right after its start, so a logout first `identifies` the cluster: it waits for the probes
+   * that show whether the nodes share one store.
    *
    * The other options are for caches. With `write: false`, a POST does not count as a write of a session. An `optional`
    * call has a fallback, so it tries each address at most once. `slack` adds milliseconds to each attempt's timeout.
    */
   async call(method, path, options = {}) {
     const { headers = {}, body, affinity = "", wait = LOCK_WAIT_MS, logout = false } = options;
-    const { write = method !== "GET", optional = false, slack = 0 } = options;
+    const { write = method !== "GET", optional = false, slack = 0, identifies = logout } = options;
     // Reject an invalid header here. Inside an attempt, the error would look like a failure of the node.
     for (const name of Object.keys(headers)) validateHeaderValue(name, headers[name]);
+    if (identifies && !this.cluster.identified) {
+      await this.cluster.untilIdentified(Math.min(ATTEMPT_MS, this.#settings.timeout));
+    }
+    this.#counters.calls++;
+    if (this.cluster.identity.mismatch) this.#counters.failures++;
+    this.cluster.identity.check();
     const began = performance.now();
     const mayRetry = () => !write || logout || performance.now() >= this.#writesFailUntil;
     const request = { method, path, headers, body, affinity, wait, logout, optional, slack };
     const call = new Call(this.cluster, request, this.#settings.timeout, mayRetry);
-    this.#counters.calls++;
     try {
       const response = await call.run();
       this.cluster.callSucceeded();
@@ -80,9 +87,9 @@ class Client {
   }
 
   health() {
-    const { available, addresses } = this.cluster;
+    const { available, addresses, identity } = this.cluster;
     const nodes = addresses.map((address) => address.health());
-    return { available, nodes, ...this.#counters };
+    return { available: available && !identity.mismatch, nodes, ...this.#counters };
   }
 
   close() {

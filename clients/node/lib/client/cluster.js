@@ -5,6 +5,7 @@ const dns = require("node:dns/promises");
 const { isIP } = require("node:net");
 const { Address, endpointOf, textOf } = require("./address.js");
 const { inBackground } = require("./context.js");
+const { ClusterIdentity } = require("./identity.js");
 
 const ROUND_MS = 2_000;
 // If no probe has had a result for this long, the process has probably been suspended. The cluster may have recovered
@@ -19,6 +20,7 @@ const STALE_MS = 10_000;
  */
 class Cluster {
   addresses = [];
+  identity;
   #settings;
   #configured; // the targets from the option `nodes`
   #learned = []; // the targets from the list of members
@@ -26,7 +28,7 @@ class Cluster {
   #checked = new WeakSet(); // the targets and addresses whose first lookup or probe has ended
   #discoveryDue = false;
   #announced = false;
-  #mismatchLogged = false;
+  #waiters = new Set(); // the functions to call once the cluster is `identified`
   #refusalLogged = false;
   #downSince = Infinity;
   #lastResult = -Infinity;
@@ -35,6 +37,7 @@ class Cluster {
 
   constructor(settings) {
     this.#settings = settings;
+    this.identity = new ClusterIdentity(settings.logger);
     this.#configured = settings.urls.map(targetOfUrl);
     inBackground(() => {
       this.#updateAddresses();
@@ -51,6 +54,24 @@ class Cluster {
   get down() {
     const now = performance.now();
     return now - this.#downSince >= this.#settings.timeout && now - this.#lastResult < STALE_MS;
+  }
+
+  /** Whether each configured address has been probed, and probed again if the nodes have named a second cluster. */
+  get identified() {
+    const configured = this.addresses.filter((address) => !address.learned);
+    const checked = [...this.#configured, ...configured].every((subject) => this.#checked.has(subject));
+    return checked && this.#doubtful().length === 0;
+  }
+
+  /** Waits until the cluster is `identified`, but for at most `ms`. */
+  async untilIdentified(ms) {
+    let wake;
+    const woken = new Promise((resolve) => (wake = resolve));
+    const timer = setTimeout(wake, ms);
+    this.#waiters.add(wake);
+    await woken;
+    this.#waiters.delete(wake);
+    clearTimeout(timer);
   }
 
   /**
@@ -120,6 +141,16 @@ class Cluster {
     this.#inFlight.delete(subject);
     this.#checked.add(subject);
     this.#announce();
+    this.#settleDoubts();
+  }
+
+  #doubtful() {
+    return this.addresses.filter((address) => address.ready && !address.learned && this.identity.isInDoubt(address));
+  }
+
+  #settleDoubts() {
+    for (const address of this.#doubtful()) this.#start(address, this.#probe);
+    if (this.#waiters.size > 0 && this.identified) for (const wake of this.#waiters) wake();
   }
 
   async #resolve(target) {
@@ -136,11 +167,12 @@ class Cluster {
   async #probe(address) {
     const began = performance.now();
     const wasReady = address.state === "ready";
-    await address.probe();
+    const endProbe = address.learned ? undefined : this.identity.beginProbe(address);
+    const cluster = await address.probe();
     if (this.#closed || !this.addresses.includes(address)) return;
     this.#trackOutage(began);
     if (this.#announced && address.ready !== wasReady) this.#logChange(address);
-    this.#checkCluster();
+    endProbe?.(cluster);
     // Each round asks one node for the members. Among the healthiest addresses, it takes the first whose probe has
     // ended, so that a slow node does not delay discovery.
     if (this.#discoveryDue && this.#isBestSource(address)) await this.#discover(address);
@@ -213,17 +245,6 @@ class Cluster {
     this.#settings.logger.warn(
       `klatch: ${address} has refused a WebSocket (${cause}), so calls use HTTP requests, which cost more CPU. ` +
         "If it is a proxy, let it pass upgrades to /v1/socket.",
-    );
-  }
-
-  #checkCluster() {
-    const [first, ...rest] = this.addresses.filter(({ ready, learned, cluster }) => ready && !learned && cluster);
-    const other = rest.find(({ cluster }) => cluster !== first.cluster);
-    if (!other || this.#mismatchLogged) return;
-    this.#mismatchLogged = true;
-    this.#settings.logger.warn(
-      `klatch: ${first} and ${other} are in different clusters, so users will lose their sessions. ` +
-        "Configure only nodes that share one store.",
     );
   }
 }
