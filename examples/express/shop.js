@@ -16,6 +16,7 @@ const secret =
 
 // KLATCH_NODES, KLATCH_TOKEN_FILE and KLATCH_CA in the environment name the cluster.
 const store = new KlatchStore({
+  application: "shop", // only servers with this name share the sessions and users
   lockPaths: ["/cart"], // a session's requests below /cart take turns, so that two tabs cannot lose an item
   user: (session) => session.user, // for the list of devices and "log out everywhere"
 });

@@ -7,6 +7,11 @@ export { KlatchError } from "./client/types.js";
 
 export interface KlatchStoreOptions extends ConnectionOptions {
   /**
+   * The application's name, of at most 256 bytes. Processes share sessions and users only if they have the same name.
+   * `"default"` also has the sessions that were stored without a name. It does not name the caches.
+   */
+  application: string;
+  /**
    * Path prefixes below which a session's requests run one at a time, each with an optional method: `/cart`, or
    * `POST /`. Needs the middleware.
    */
@@ -15,7 +20,10 @@ export interface KlatchStoreOptions extends ConnectionOptions {
   noLockPaths?: readonly string[];
   /** The idle timeout in seconds of sessions whose cookie has no expiry date. Default: 86,400. */
   ttl?: number;
-  /** Returns the logged-in user. Default: what Passport has serialized, or its `id` or `_id`. */
+  /**
+   * Returns the logged-in user. Default: what Passport has serialized, or its `id` or `_id`. Without it, the methods
+   * that list or end a user's sessions reject, unless this store has served a request with `passport.session()`.
+   */
   user?: (session: Partial<SessionData>) => string | number | null | undefined;
   /**
    * Receives the errors that no error handler can get, such as a conflict after the headers, or the exception of a
@@ -70,10 +78,10 @@ export interface ImportResult {
  * it calls back with the error.
  */
 export class KlatchStore extends Store {
-  constructor(options?: KlatchStoreOptions);
+  constructor(options: KlatchStoreOptions);
   /**
    * Takes the place of `session({ store, ...options })`, with the same options, classes and cookie. It adds merging and
-   * locks, and saves before the headers are sent. `req.session` is a Proxy, which `structuredClone` rejects.
+   * locks, and gives the session a new ID at a login. `req.session` is a Proxy, which `structuredClone` rejects.
    */
   middleware(options: SessionOptions): RequestHandler;
   /**
@@ -119,7 +127,7 @@ export class KlatchStore extends Store {
 /** express-session's MemoryStore with the methods that KlatchStore adds, for tests. It neither merges nor locks. */
 export class MemoryStore extends ExpressMemoryStore {
   /** Only `user` has an effect. */
-  constructor(options?: KlatchStoreOptions);
+  constructor(options?: Partial<KlatchStoreOptions>);
   middleware: KlatchStore["middleware"];
   withLock: KlatchStore["withLock"];
   sessionsOf: KlatchStore["sessionsOf"];

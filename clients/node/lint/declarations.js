@@ -72,7 +72,11 @@ compareExports("connect-klatch/cache", caches, cacheTypes);
 
 process.env.KLATCH_NODES = "http://127.0.0.1:1"; // a new client probes its nodes at once
 compareOptions(clientTypes.ConnectionOptions, {}, (options) => new Client(options));
-const store = compareOptions(sessionTypes.KlatchStoreOptions, {}, (options) => new sessions.KlatchStore(options));
+const store = compareOptions(
+  sessionTypes.KlatchStoreOptions,
+  { application: "shop" },
+  (options) => new sessions.KlatchStore(options),
+);
 const group = compareOptions(
   cacheTypes.KlatchCachesOptions,
   { application: "shop" },

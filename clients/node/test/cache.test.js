@@ -435,7 +435,7 @@ describe("the cache", { concurrency: true, timeout: 60_000 }, () => {
   });
 
   test("it shares a store's connections, and needs no node with a MemoryStore", async (t) => {
-    const store = new KlatchStore({ nodes: node.url, logger: { info() {}, warn() {} } });
+    const store = new KlatchStore({ application: "test", nodes: node.url, logger: { info() {}, warn() {} } });
     t.after(() => store.close());
     await new KlatchCaches({ application: t.name, store }).create("test").get("k", () => 1);
     assert.ok(store.health().calls >= 2);

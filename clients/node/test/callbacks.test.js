@@ -217,7 +217,7 @@ test("a lost save is reported in a block without a session, and to a route that 
   await browser.visit(login("ann", false));
   const codes = [];
   const record = (error) => codes.push(error.code);
-  await late.visit((req) => site.store.withLock(req, () => (req.session.a = 2)).catch(record));
+  await late.visit((req) => site.store.withLock(req, () => (req.session.a = 2)).catch(record), "/", "POST");
   await late.visit((req) => {
     req.headers.upgrade = "WebSocket";
     return inOrder(set({ a: 2 }), save)(req).catch(record);
@@ -243,7 +243,7 @@ test("without Express, an exception results in a plain 500", async (t) => {
 
 test("a worker survives a lost race, but not its own bug", () => {
   const worker = `
-    const store = new (require("connect-klatch").KlatchStore)({ nodes: "${node.url}" });
+    const store = new (require("connect-klatch").KlatchStore)({ application: "test", nodes: "${node.url}" });
     const id = crypto.randomUUID();
     store.set(id, { a: 1 }).then(async () => {
       const session = await store.get(id);

@@ -217,7 +217,9 @@ for (const [mode, start] of Object.entries(modes)) {
     for (const next of [{ uid: "bob" }, { uid: null }]) {
       const site = await start(t, node, { user: (session) => session.uid });
       assert.deepEqual(await overlap(site, { uid: "ann" }, set({ cart: 1 }), set(next)), [200, next]);
-      assert.ok(wasOverwritten(site), site.warnings.join("\n"));
+      // With the middleware, Bob gets a new session, and Ann's cart ends with hers.
+      const endsSession = mode === "middleware" && next.uid === "bob";
+      assert.equal(wasOverwritten(site), !endsSession, site.warnings.join("\n"));
     }
   });
 }

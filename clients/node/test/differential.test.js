@@ -85,6 +85,8 @@ class Side {
   seen = [];
   cookie; // the session cookie in the last response
   ids = [];
+  changedId = false; // whether a login in the last step has changed the ID by itself
+  #latest = new Map(); // for each ID that the stock store would have kept, the one that has replaced it
   #seed;
   #random;
   #site;
@@ -101,11 +103,13 @@ class Side {
   async step(name) {
     this.seen = [name];
     this.cookie = undefined;
-    const before = this.id;
+    this.changedId = false;
+    const before = this.id && stockId(this.id);
     const issued = this.ids.length;
     await this[name](this.#random);
     for (const id of new Set([before, ...this.ids.slice(issued)])) {
-      if (id) this.seen.push({ id, stored: describe(await invoke(this.#site.store, "get", id)) });
+      if (id)
+        this.seen.push({ id, stored: describe(await invoke(this.#site.store, "get", this.#latest.get(id) ?? id)) });
     }
   }
 
@@ -118,7 +122,13 @@ class Side {
       unset: r.pick(["keep", "destroy"]),
       cookie: { maxAge: r.pick([null, HOUR, 1000 * HOUR]), httpOnly: r.flip(), secure: r.pick([false, "auto"]) },
     };
-    const genid = () => {
+    const genid = ({ sessionID }) => {
+      // Difference: the middleware changes the ID at a login. Such an ID gets a suffix, which the comparison ignores.
+      if (new Error().stack.includes("IdChange.draw")) {
+        this.changedId = true;
+        this.#latest.set(stockId(sessionID), `${sessionID}~`);
+        return `${sessionID}~`;
+      }
       this.ids.push(shape(createHash("sha256").update(`${this.#seed} ${this.ids.length}`).digest("base64url")));
       return this.ids.at(-1);
     };
@@ -179,7 +189,7 @@ class Side {
 
   async #run(operations, req) {
     const log = (value) => this.seen.push(value);
-    log({ id: req.sessionID, session: describe(req.session), user: JSON.stringify(req.user) });
+    log({ id: stockId(req.sessionID), session: describe(req.session), user: JSON.stringify(req.user) });
     for (let n = this.#random.below(5); n > 0 && req.session; n--) {
       const name = this.#random.pick(Object.keys(operations));
       log(name);
@@ -188,7 +198,7 @@ class Side {
       } catch (error) {
         log(error.message);
       }
-      log({ id: req.sessionID, session: describe(req.session) });
+      log({ id: stockId(req.sessionID), session: describe(req.session) });
     }
   }
 }
@@ -204,6 +214,8 @@ class StockStore extends RedisStore {
     callback(null, session);
   }
 }
+
+const stockId = (id) => id.replace(/~+$/, "");
 
 const isEmpty = (session) => Object.keys(describe(session)).join() === "cookie";
 
@@ -245,9 +257,12 @@ test("sequences have the same results as on connect-redis", { concurrency: 10 },
         assert.deepEqual(klatch.seen, stock.seen);
         // Difference: the middleware may withhold a cookie that the browser has.
         const withheld = !options.plain && !klatch.cookie && stock.id === id;
-        if (!withheld) assert.equal(klatch.cookie, stock.cookie);
+        const idsDiffer = klatch.changedId || klatch.id !== stock.id;
+        const unsigned = (cookie) => (idsDiffer ? cookie?.replace(/~*\.[^.;]+;/, ";") : cookie);
+        if (!withheld && !(klatch.changedId && !stock.cookie))
+          assert.equal(unsigned(klatch.cookie), unsigned(stock.cookie));
         if (stock.id && (step === "request" || step === "stream")) {
-          assert.equal(await hoursLeft(stock.id), hours(await redis.client.pTTL(`sess:${stock.id}`)));
+          assert.equal(await hoursLeft(klatch.id), hours(await redis.client.pTTL(`sess:${stock.id}`)));
         }
       }
     } catch (error) {

@@ -170,6 +170,39 @@ test("neither the next user nor a guest inherits a user's values", async (t) => 
   }
 });
 
+test("another application sees no session", async (t) => {
+  async function visitBoth(header) {
+    const [shop, blog] = [await start(t, { edit: header }), await start(t, { edit: header ?? ['"shop"', '"blog"'] })];
+    await shop.visit(login("ann"));
+    blog.cookie = shop.cookie;
+    return [...(await shop.state()), ...(await blog.state())];
+  }
+  assert.deepEqual(await visitBoth(), ["ann", ""]);
+  assert.deepEqual(await visitBoth([/"Klatch-Application".*?,/, ""]), ["ann", "ann"], "control");
+});
+
+test("a cookie from before a login has no voucher, and does not overwrite the new one", async (t) => {
+  const browser = await start(t);
+  await browser.visit(set("voucher", 1));
+  const old = browser.copy();
+  const { cookie } = old;
+  await browser.visit(login("ann"));
+  assert.deepEqual(await old.state("voucher"), ["", undefined]);
+  assert.deepEqual([await old.visit(set("csrfToken", "x")), old.cookie], [200, cookie]);
+});
+
+test("the cookie is Secure if the browser uses HTTPS", async (t) => {
+  const { app } = await start(t);
+  for (const [url, headers, want] of [
+    ["http://shop/", {}, false],
+    ["https://shop/", {}, true],
+    ["http://shop/", { "X-Forwarded-Proto": "https" }, true],
+  ]) {
+    const response = await app.request(url, { headers }, { handler: login("ann") });
+    assert.equal(response.headers.get("Set-Cookie").includes("; Secure"), want, url);
+  }
+});
+
 test("an outage gives 503, and leaves the cookie", async (t) => {
   for (const fail of [(res) => res.destroy(), (res) => res.writeHead(404).end("{}"), (res) => res.end("<html>")]) {
     const browser = await start(t, { url: await listen(t, (req, res) => fail(res)) });

@@ -121,8 +121,7 @@ for (const express of ["express4", "express"]) {
       await visitor.visit({ steps: "login", response: "page", user: "ann" });
       const results = [await early.finish(), await visitor.visit({ ...save, cookie: visitor.cookies[1] })];
       await whileAlive(sleep(100));
-      // Without the middleware, the old cookie starts a new session, as on a stock store.
-      assert.deepEqual([results[0].status, results[1].status], [409, mode === "plain" ? 200 : 409]);
+      assert.deepEqual([results[0].status, results[1].status], [409, 409]);
     });
 
     test(`a hostile visitor ends no process (${express}, ${mode})`, async (t) => {

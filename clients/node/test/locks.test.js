@@ -275,7 +275,7 @@ test("lock paths take a method", async (t) => {
   }
   const patterns = ["POST /:id", "POST /cart/{id}", "/cart/<id>", "/cart/[id]", "/(a|b)", "/?a=1", "/a,/b"];
   for (const entry of ["post /", "POST", "POST  /", "POTS /", "POST cart", "GET,POST /", " /", ...patterns]) {
-    assert.throws(() => new KlatchStore({ lockPaths: [entry] }), /lockPaths must be/, entry);
+    assert.throws(() => new KlatchStore({ application: "test", lockPaths: [entry] }), /lockPaths must be/, entry);
   }
 });
 

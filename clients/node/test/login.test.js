@@ -70,8 +70,8 @@ test("a user that cannot be named logs in, with one warning", async (t) => {
   }
 });
 
-test("a login without regenerate keeps its ID and its object, with one warning", async (t) => {
-  const site = await startSite(t, node, { user: (session) => session.userId });
+test("without the middleware, a login keeps its ID and its object, with one warning", async (t) => {
+  const site = await startSite(t, node, { plain: true, user: (session) => session.userId });
   const browser = site.browser();
   let id;
   for (const userId of ["first", "second"]) {
@@ -348,5 +348,5 @@ test("the limit per user refuses another browser, but not a repeated login", asy
   await browser.visit(login("ann"));
   await other.visit(set({ cart: 2 }));
   assert.equal((await other.visit(login("ann"))).status, 409);
-  assert.deepEqual([await browser.values(), await other.values()], [{ cart: 1, user: "ann" }, { cart: 2 }]);
+  assert.deepEqual([await browser.values(), await other.values()], [{ user: "ann" }, { cart: 2 }]);
 });

@@ -12,7 +12,12 @@ const passport = new Passport();
 passport.serializeUser((user, done) => done(null, user.id));
 passport.deserializeUser((id, done) => done(null, { id }));
 
-const store = new KlatchStore({ discovery: false, lockPaths: ["/locked"], logger: { info() {}, warn: console.warn } });
+const store = new KlatchStore({
+  application: "test",
+  discovery: false,
+  lockPaths: ["/locked"],
+  logger: { info() {}, warn: console.warn },
+});
 const app = express();
 app.use(store.middleware({ secret: "secret", resave: false, saveUninitialized: false }), passport.session());
 

@@ -96,6 +96,7 @@ async function startSite(t, node, settings = {}) {
   site.store =
     store ??
     new KlatchStore({
+      application: "test",
       nodes: proxy,
       discovery: false,
       logger: { info() {}, warn: (text) => site.warnings.push(text) },

@@ -24,7 +24,7 @@ test("mistakes in the configuration fail at startup", () => {
     ttl: 0,
   };
   for (const [name, value] of Object.entries(mistakes)) {
-    assert.throws(() => new KlatchStore({ [name]: value }), new RegExp(`klatch: .*${name}`));
+    assert.throws(() => new KlatchStore({ application: "test", [name]: value }), new RegExp(`klatch: .*${name}`));
   }
 });
 
@@ -212,10 +212,10 @@ test("cookie.maxAge is the idle timeout", async (t) => {
 test("a WebSocket can reload and save its session", async (t) => {
   const site = await startSite(t, node, { lockPaths: ["/"] });
   const browser = site.browser();
-  await browser.visit(set({ a: 1 }));
+  await browser.visit(set({ a: 1, passport: { user: "ann" } }));
   const req = { url: "/", headers: { cookie: browser.cookieHeader } };
   await invoke(site, "middleware", req, {});
-  await browser.visit(set({ a: 2, passport: { user: "ann" } }));
+  await browser.visit(set({ a: 2 }));
   await invoke(req.session, "reload");
   req.session.b = req.session.a;
   await invoke(req.session, "save");
@@ -236,7 +236,7 @@ test("reading the session again writes nothing back", async (t) => {
 });
 
 test("the store works outside requests", async () => {
-  const store = new KlatchStore({ nodes: node.url });
+  const store = new KlatchStore({ application: "test", nodes: node.url });
   const id = crypto.randomUUID();
   await invoke(store, "set", id, { cookie: { path: "/", httpOnly: true }, a: 0, b: 0 });
   const first = await invoke(store, "get", id);

@@ -33,7 +33,7 @@ for (const [kind, { cookie, ...credential }] of Object.entries(IDS)) {
     const session = { ...credential, user: "7", attributes: ATTRIBUTES };
     const created = await send(`${node.url}/v1/sessions`, request, JSON.stringify(session));
     assert.equal(created.status, 201, created.body);
-    const site = await startSite(t, node);
+    const site = await startSite(t, node, { application: "default" });
     assert.deepEqual(await site.browser([["connect.sid", cookie]]).values(), { ...VALUES, user: 7 });
   });
 }

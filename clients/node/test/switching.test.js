@@ -15,7 +15,12 @@ before(async () => (node = await startNode()));
 after(() => node.stop());
 
 function newStore(t) {
-  const store = new KlatchStore({ nodes: node.url, user: ({ userId }) => userId, logger: { info() {}, warn() {} } });
+  const store = new KlatchStore({
+    application: "test",
+    nodes: node.url,
+    user: ({ userId }) => userId,
+    logger: { info() {}, warn() {} },
+  });
   t.after(() => store.close());
   return store;
 }
@@ -272,7 +277,11 @@ test("a session of @fastify/session is refused", async (t) => {
 test("a store warns if another one wraps it", async (t) => {
   for (const wrapped of [false, true]) {
     const warnings = [];
-    const store = new KlatchStore({ nodes: node.url, logger: { info() {}, warn: (text) => warnings.push(text) } });
+    const store = new KlatchStore({
+      application: "test",
+      nodes: node.url,
+      logger: { info() {}, warn: (text) => warnings.push(text) },
+    });
     const wrapper = Object.assign(new MemoryStore(), { set: store.set.bind(store), close: () => store.close() });
     const site = await startSite(t, node, { store: wrapped ? wrapper : store, plain: true });
     await site.browser().visit(set({ a: 1 }));

@@ -12,6 +12,7 @@ const passport = require("passport");
 const [expressPackage, mode] = process.argv.slice(2);
 
 const store = new KlatchStore({
+  application: "test",
   lockPaths: mode === "plain" ? [] : ["/locked"],
   logger: { info() {}, warn() {} },
   onError(error) {

@@ -11,6 +11,7 @@ declare module "express-session" {
 }
 
 const store = new KlatchStore({
+  application: "test",
   lockPaths: ["/cart"],
   user: (session) => session.userId,
   onError: (error, req) => console.error(req.path, error instanceof KlatchError && error.code),

@@ -10,7 +10,7 @@ const { Strategy } = require("passport-local");
 const { callApi, expireTokens, stamp } = require("./oauth.cjs");
 const { runCommands } = require("./remote.cjs");
 
-const { ADDRESS, CACHES, DATABASE_URL, GATE, NAME, REDIS_URL, SENTINELS, SESSIONS } = process.env;
+const { ADDRESS, APPLICATION, CACHES, DATABASE_URL, GATE, NAME, REDIS_URL, SENTINELS, SESSIONS } = process.env;
 
 function redisClient() {
   const redis = require("redis");
@@ -38,8 +38,9 @@ function sessions() {
     return require("express-session")({ ...options, store });
   }
   const { KlatchStore } = require("../../../clients/node");
-  if (SESSIONS === "plain") return require("express-session")({ ...options, store: new KlatchStore() });
-  return new KlatchStore({ lockPaths: ["/locked"] }).middleware(options);
+  const application = APPLICATION || "default";
+  if (SESSIONS === "plain") return require("express-session")({ ...options, store: new KlatchStore({ application }) });
+  return new KlatchStore({ application, lockPaths: ["/locked"] }).middleware(options);
 }
 
 const microseconds = () => Math.round((performance.timeOrigin + performance.now()) * 1000);

@@ -3,7 +3,7 @@
 
 const express = require("express");
 
-const { ADDRESS, CACHE, CATALOG, REDIS_URL, SESSIONS } = process.env;
+const { ADDRESS, APPLICATION, CACHE, CATALOG, REDIS_URL, SESSIONS } = process.env;
 const TTL_SECONDS = 3600;
 const MAX_BYTES = 256 << 20;
 
@@ -84,7 +84,7 @@ function withGetMany(cache) {
 // Adds the routes that use a session, and returns their store.
 function serveLogins() {
   const { KlatchStore } = require("../../../clients/node");
-  const store = new KlatchStore();
+  const store = new KlatchStore({ application: APPLICATION || "default" });
   app.use("/user", store.middleware({ secret: "the same on all instances", resave: false, saveUninitialized: false }));
   app.post("/user", (req, res, next) => {
     req.session.regenerate((error) => {

@@ -70,6 +70,12 @@ function deletion(cookie, name) {
   return new Cookie({ ...cookie, expires: new Date(0) }).serialize(name, "");
 }
 
+/** Returns the values for Set-Cookie that delete the request's cookie with the session ID `id`, whatever its name. */
+function deleteByValue(req, id, cookie) {
+  const cookies = Object.entries(parse(req.headers.cookie ?? ""));
+  return cookies.filter(([, value]) => value.startsWith(`${SIGNED}${id}.`)).map(([name]) => deletion(cookie, name));
+}
+
 /** Returns the Cookie whose JSON is given. */
 function restoreCookie({ expires, originalMaxAge, ...attributes }) {
   const cookie = new Cookie(attributes);
@@ -92,4 +98,4 @@ function isHttps(req, proxy) {
   return proxy && /^\s*https\s*(,|$)/i.test(req.headers["x-forwarded-proto"] ?? "");
 }
 
-module.exports = { Cookies, isHttps, isInCookiePath, restoreCookie };
+module.exports = { Cookies, deleteByValue, isHttps, isInCookiePath, restoreCookie };

@@ -1,10 +1,10 @@
 "use strict";
 
-const { Session } = require("express-session");
 const onHeaders = require("on-headers");
 const { KlatchError } = require("../client/errors.js");
 const { changedNames, equal, isModified, toAttributes } = require("./attributes.js");
 const { isHttps, restoreCookie } = require("./cookies.js");
+const { newSession } = require("./id-change.js");
 const { observe } = require("./observer.js");
 const { droppedError, isConflict, isDropped } = require("./races.js");
 const { watchRequest } = require("./request-end.js");
@@ -62,13 +62,15 @@ class Exchange {
     stored.id = id;
     if (!this.#upgraded && this.#config.locks(this.#req)) {
       await this.#lock();
+      // The second click on a login button needs its CSRF token, which is all that a replaced ID can still read.
+      if (stored.replaced) await stored.read();
     } else {
       this.#unlockedMethod = this.#req.method;
       await stored.read();
     }
     if (!stored.exists) return null;
     this.#visit.adopt(stored);
-    const session = new Session(this.#req);
+    const session = newSession(this.#req);
     session.cookie = restoreCookie(stored.toCookie(this.#cookies.issuedAt));
     for (const name of Object.keys(stored.attributes)) {
       // As in express-session, an attribute named "save" or "destroy" must not hide the method of that name.
@@ -188,6 +190,7 @@ class Exchange {
     if (!this.#isStored()) {
       return regenerated || isModified({}, attributes) || (saveUninitialized && !stored.replaced) ? "save" : null;
     }
+    if (this.#visit.hasUnboundUser) return "save";
     const resaves = resave && !this.#visit.hasReached(Progress.ATTEMPTED);
     const savesCookie = regenerated || this.#savedAtStart || resaves;
     if (changedNames(stored.attributes, attributes).some((name) => savesCookie || name !== "cookie")) return "save";
@@ -279,6 +282,11 @@ class Exchange {
     const { session, sessionID } = this.#req;
     const { stored, failure } = this.#visit;
     if (isDropped(failure)) return [];
+    if (!session && stored.exists && stored.id === this.#visit.changedId) {
+      // The route has saved a login, and then unset `req.session`. It counts on the cookie that the browser has.
+      const cookie = restoreCookie(stored.toCookie());
+      return [cookies.setId(cookie, stored.id), cookies.setVersion(cookie, stored.version, Date.now())];
+    }
     const isNew = sessionID !== cookies.id;
     const valid = this.#isStored() && !stored.replaced && (isNew || !failure);
     const safe = hasExpired(session?.cookie) || (valid && (isNew || this.#renewsCookie));

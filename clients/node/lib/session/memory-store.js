@@ -4,15 +4,34 @@ const { createHash } = require("node:crypto");
 const { promisify } = require("node:util");
 const expressSession = require("express-session");
 const { lendClient } = require("../client/client.js");
-const { userFinder, userName } = require("./users.js");
+const { KnownUsers } = require("./known-users.js");
+const { userName } = require("./users.js");
 
 /** express-session's MemoryStore with the methods that KlatchStore adds, for tests without a node. */
 class MemoryStore extends expressSession.MemoryStore {
-  #userOf;
+  #users;
+  #generate;
 
   constructor({ user } = {}) {
     super();
-    this.#userOf = userFinder(user, () => {});
+    this.#users = new KnownUsers(user, () => {});
+  }
+
+  get generate() {
+    return this.#generate;
+  }
+
+  /** express-session assigns the function that gives a request a new session. */
+  set generate(generate) {
+    this.#generate = (req) => {
+      generate(req);
+      this.#users.inspect(req.session);
+    };
+  }
+
+  createSession(req, data) {
+    this.#users.inspect(super.createSession(req, data));
+    return req.session;
   }
 
   [lendClient]() {
@@ -49,7 +68,8 @@ class MemoryStore extends expressSession.MemoryStore {
 
   async logoutOthers(req) {
     const previous = req.session;
-    const user = this.#userOf(JSON.parse(JSON.stringify(previous ?? {})));
+    const user = this.#users.userOf(JSON.parse(JSON.stringify(previous ?? {})));
+    this.#users.check();
     if (!user) return;
     await this.logoutEverywhere(user);
     this.generate(req);
@@ -69,7 +89,9 @@ class MemoryStore extends expressSession.MemoryStore {
   async #idsOf(user) {
     const name = userName(user);
     const sessions = await promisify(this.all).call(this);
-    return Object.keys(sessions).filter((id) => this.#userOf(sessions[id]) === name);
+    const ids = Object.keys(sessions).filter((id) => this.#users.userOf(sessions[id]) === name);
+    this.#users.check();
+    return ids;
   }
 }
 

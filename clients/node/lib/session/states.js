@@ -11,7 +11,7 @@
  * waits until no node can serve the older session.
  *
  *     STOCK ──▶ OPEN ──▶ RESPONDED
- *       └───────────────────▲        a WebSocket's handshake
+ *       └───────────────────▲        a WebSocket's handshake, or plain `session({ store })`
  */
 const ResponseState = Object.freeze({
   // store.middleware does not handle the response: the application uses plain `session({ store })`, or there is no

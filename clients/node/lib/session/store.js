@@ -6,22 +6,27 @@ const { inspect } = require("node:util");
 const expressSession = require("express-session");
 const { Client, lendClient } = require("../client/client.js");
 const { KlatchError, checkOption } = require("../client/errors.js");
-const { isModified, toAttributes } = require("./attributes.js");
+const { encodeApplication, forApplication } = require("./application.js");
+const { toAttributes } = require("./attributes.js");
 const { Block } = require("./block.js");
 const { guard } = require("./callbacks.js");
 const { Cookies, isInCookiePath } = require("./cookies.js");
 const { Exchange } = require("./exchange.js");
 const { HiddenProperty } = require("./hidden-property.js");
+const { IdChange, withChangeableId } = require("./id-change.js");
 const { Ids } = require("./ids.js");
 const { importSessions } = require("./import.js");
+const { KnownUsers } = require("./known-users.js");
 const { Reads, observe, unobserved } = require("./observer.js");
 const { lockMatcher } = require("./paths.js");
-const { droppedError, isConflict, isDropped, isLostRace } = require("./races.js");
-const { holdResponse, unlessEnded } = require("./response.js");
+const { PlainResponse } = require("./plain-response.js");
+const { droppedError, isConflict, isLostRace } = require("./races.js");
+const { unlessEnded } = require("./response.js");
+const { Sockets, asksForWebSocket } = require("./sockets.js");
 const { ResponseState } = require("./states.js");
 const { StoredSession } = require("./stored-session.js");
 const { Turns } = require("./turns.js");
-const { userFinder, userName } = require("./users.js");
+const { userName } = require("./users.js");
 const { Visit } = require("./visit.js");
 
 const PUBLIC_ID = /^[\w-]{27}$/;
@@ -40,10 +45,8 @@ class WebRequest {
   // is set once the store has wrapped the response's methods; see holdResponse.
   newReporter;
   turns; // makes the request's locked blocks run one at a time; set at its first call of withLock
-  // The promise of the save that #saveEarly has made before the response. When express-session later calls the store's
-  // `touch`, that method returns this promise, and calls no node.
-  earlySave;
-  savingEarly = false; // a save by #saveEarly is in flight
+  plain; // the PlainResponse, under plain `session({ store })`
+  genid; // the option of store.middleware, for the new ID at a login
 
   constructor(req, res, visit, turns) {
     this.req = req;
@@ -95,7 +98,11 @@ class KlatchStore extends expressSession.Store {
   #client;
   #config;
   #ids;
+  #users;
+  #sockets;
   #generate;
+  #namedOtherStore = false; // the middleware has been given another store
+  #replacedId; // set during the callback of a `get` that has found this ID replaced by a login or a `regenerate`
   #connected = true; // an application can emit "disconnect" to serve its requests without sessions
   #origins = new HiddenProperty(); // the Origin of each session object
   #requests = new HiddenProperty(); // the WebRequest of each `req`
@@ -106,6 +113,7 @@ class KlatchStore extends expressSession.Store {
   #context = new AsyncLocalStorage();
 
   constructor({
+    application,
     lockPaths = [],
     noLockPaths = [],
     user,
@@ -118,10 +126,13 @@ class KlatchStore extends expressSession.Store {
     checkOption(Number.isInteger(ttl) && ttl > 0, "ttl must be a positive number of seconds");
     const warn = oncePerText((text) => this.#client.logger.warn(`klatch: ${text}`));
     const locks = lockMatcher(lockPaths, noLockPaths);
-    const userOf = userFinder(user, warn);
+    this.#users = new KnownUsers(user, warn);
+    const encodedName = encodeApplication(application);
     this.#client = new Client(connection);
+    const client = forApplication(this.#client, encodedName);
+    this.#sockets = new Sockets(client);
     this.#ids = new Ids(this.#client);
-    this.#config = { client: this.#client, locks, hasLocks: lockPaths.length > 0, ttl, userOf, warn };
+    this.#config = { client, locks, hasLocks: lockPaths.length > 0, ttl, userOf: this.#users.userOf, warn };
     this.#config.onError = guard(onError, this.#logException);
     this.on("connect", () => (this.#connected = true));
     this.on("disconnect", () => (this.#connected = false));
@@ -136,6 +147,7 @@ class KlatchStore extends expressSession.Store {
     const genid = given.genid ?? (() => this.#ids.next());
     const stock = expressSession({ ...given, genid, store }); // also checks the options, and assigns `generate`
     if (store !== this) {
+      this.#namedOtherStore = true;
       this.#config.warn("the sessions are not in klatch, because the middleware's option store names another store");
       return stock;
     }
@@ -155,6 +167,15 @@ class KlatchStore extends expressSession.Store {
       // that exemption, so check req.upgrade instead. Node.js sets it only if it has really handed the connection to a
       // WebSocket server.
       request.upgraded = Boolean(req.upgrade) && req.method === "GET";
+      request.genid = genid;
+      const handshake = this.#sockets.admit(request);
+      if (handshake?.session) {
+        // Socket.IO's later requests only carry the messages of the handshake's socket. They need no call to a node, so
+        // an outage or a lock does not interrupt them.
+        const { session, sessionID, sessionStore } = handshake;
+        Object.assign(req, { session, sessionID, sessionStore });
+        return next();
+      }
       if (isRealResponse) return this.#serve(config, request, cookies, next);
       this.#serveHandshake(stock, request, res, next);
     };
@@ -177,6 +198,8 @@ class KlatchStore extends expressSession.Store {
         this.#track(req, origin);
         // express-session also hashes the values to decide whether to set the cookie. Those reads must not count.
         substituteInWriteHead(req, fakeResponse, "session", unobserved);
+        // The cookie of a new session would overwrite that of the login that has just replaced the handshake's cookie.
+        if (visit.stored.replaced) substituteInWriteHead(req, fakeResponse, "sessionID", () => undefined);
       }
       process.nextTick(guard(next, this.#newReporter(request)), error);
     };
@@ -201,6 +224,7 @@ class KlatchStore extends expressSession.Store {
         } else if (session.req === req) {
           // Exchange.load has already built a Session object for this request, so createSession is not needed.
           req.session = session;
+          this.#users.inspect(unobserved(session));
           this.#origins.set(session, new Origin(session.id, visit, visit.stored));
         } else {
           this.createSession(req, session);
@@ -228,6 +252,7 @@ class KlatchStore extends expressSession.Store {
   set generate(generate) {
     this.#generate = (req) => {
       const { visit } = this.#attach(req);
+      if (req.sessionID && req.sessionID === this.#replacedId) visit.stored.replaced = true;
       generate(req);
       this.#track(req, new Origin(req.sessionID, visit));
     };
@@ -236,6 +261,7 @@ class KlatchStore extends expressSession.Store {
   createSession(req, data) {
     const { visit } = this.#attach(req);
     super.createSession(req, { ...data });
+    if (visit.reads) req.session = withChangeableId(req.session);
     const origin = this.#origins.get(data);
     if (origin?.stored && origin.id === req.sessionID) {
       visit.adopt(origin.stored);
@@ -246,7 +272,21 @@ class KlatchStore extends expressSession.Store {
   }
 
   get(id, callback) {
-    return this.#toCallback(this.#caller?.exchange?.load(id) ?? this.#get(id, this.#caller), callback);
+    const exchange = this.#caller?.exchange;
+    if (exchange) return this.#toCallback(exchange.load(id), callback);
+    // express-session does not say which request is reading. If it finds no session, its callback calls `generate` with
+    // that request, and so `generate` can note there that the ID was replaced.
+    let replaced = false;
+    const callBack = (...results) => {
+      this.#replacedId = replaced ? id : undefined;
+      try {
+        return callback(...results);
+      } finally {
+        this.#replacedId = undefined;
+      }
+    };
+    const read = this.#get(id, this.#caller, () => (replaced = true));
+    return this.#toCallback(read, callback && callBack);
   }
 
   set(id, session, callback) {
@@ -262,8 +302,9 @@ class KlatchStore extends expressSession.Store {
   }
 
   touch(id, session, callback) {
-    const { req, earlySave } = this.#caller ?? {};
-    if (earlySave && id === req.sessionID && !req.res.writableEnded) return this.#toCallback(earlySave, callback);
+    const { req, res, plain } = this.#requests.get(session?.req) ?? {};
+    const isSaved = plain?.savedAtEnd && id === req.sessionID && !res.writableEnded;
+    if (isSaved) return this.#toCallback(Promise.resolve(), callback);
     const origin = this.#origins.get(session);
     const isStored = origin?.visit.stored.id === id;
     return this.#toCallback((isStored ? origin.visit : this.#directVisit(id)).touch(session), callback);
@@ -303,7 +344,7 @@ class KlatchStore extends expressSession.Store {
   }
 
   async sessionsOf(user, req) {
-    const { body } = await this.#callUser("GET", user);
+    const { body } = await this.#callUser("GET", user, { identifies: true });
     const currentId = this.#visitOf(req)?.stored.publicId;
     return body.sessions.map(({ id, bound, lastAccess }) => ({
       id,
@@ -335,7 +376,9 @@ class KlatchStore extends expressSession.Store {
     const { res, visit } = this.#requests.get(req) ?? {};
     checkOption(visit, "logoutOthers needs a request that express-session has handled");
     const previous = req.session;
-    if (!previous || !this.#config.userOf(toAttributes(previous))) return;
+    const user = previous && this.#config.userOf(toAttributes(previous));
+    this.#users.check();
+    if (!user) return;
     if (res?.headersSent) {
       throw new KlatchError(500, "headers-sent", "call logoutOthers before the response starts");
     }
@@ -354,10 +397,11 @@ class KlatchStore extends expressSession.Store {
 
   close() {
     this.#context.disable();
+    this.#sockets.close();
     this.#client.close();
   }
 
-  async #get(id, request = {}) {
+  async #get(id, request = {}, onReplaced) {
     const { req, res, visit = this.#directVisit(id) } = request;
     const peek = () => visit.peek(id, unlessEnded(res));
     // `request.turns`, the queue of the request's locked blocks, is set by the request's first call of withLock.
@@ -372,6 +416,7 @@ class KlatchStore extends expressSession.Store {
     // values, so the repeated save would write nothing and succeed, and the visitor would never learn that his changes
     // are lost. So the reload fails, with the error of the lost save.
     if (visit.deferred && id === req.sessionID && !res.writableEnded) throw visit.deferred;
+    if (stored.replaced) onReplaced();
     if (!stored.exists) return null;
     const data = stored.toSession();
     const origin = new Origin(id, new Visit(this.#config, stored), stored);
@@ -379,17 +424,14 @@ class KlatchStore extends expressSession.Store {
     return data;
   }
 
-  async #save({ id, visit, stored }, session) {
-    const { req, res, upgraded, newReporter, savingEarly } = this.#requests.get(session.req) ?? {};
+  async #save(origin, session) {
+    const { id, visit, stored } = origin;
+    const { req, res, upgraded, newReporter, plain, genid } = this.#requests.get(session.req) ?? {};
     // `responding` is true for the automatic save that plain `session({ store })` makes inside `res.end`, after the
     // headers have been sent. express-session passes an error of that save to Express, which can no longer send an
     // error page, and so resets the connection. If that save loses a race, the code below therefore reports success to
     // express-session, and passes the error to onError.
-    const responding = visit.status && !visit.reads && !savingEarly && res?.writableEnded === false;
-    // If the node has refused a save, plain express-session saves the same changes again at the end of the error page.
-    // Skip that second save, because the node would refuse it too.
-    const wasRefused = !visit.reads && (visit.failure?.status === 409 || isLostRace(visit.failure));
-    if (wasRefused && this.#caller?.res?.statusCode >= 400 && visit.hasFailed(session)) return;
+    const responding = visit.status && !visit.reads && !plain?.saving && res?.writableEnded === false;
     // A save is detached if no response waits for it, as on a WebSocket. express-ws never ends its responses, but marks
     // their requests with `ws`.
     const detached = !res || res.writableEnded || upgraded || Boolean(req.ws);
@@ -400,8 +442,9 @@ class KlatchStore extends expressSession.Store {
     // (`newReporter` is set), and the response is still to come (there is no `status` yet). A route that accepts a
     // WebSocket itself never sends its response.
     const deferrable = isCurrent && !visit.status && Boolean(newReporter) && !asksForWebSocket(req);
+    const idChange = isCurrent && stored && genid ? new IdChange(req, origin, genid) : undefined;
     try {
-      await visit.save(id, session, stored, { detached, deferrable });
+      await visit.save(id, session, stored, { detached, deferrable, idChange });
       if (responding && visit.stored.conflicted) this.#config.onError(droppedError(), req);
     } catch (error) {
       if (detached && isConflict(error)) error.message += "; a socket should reload its session for each message";
@@ -466,91 +509,21 @@ class KlatchStore extends expressSession.Store {
   }
 
   async #destroy(id) {
-    await new StoredSession(this.#client, id).delete();
+    await new StoredSession(this.#config.client, id).delete();
     if (PUBLIC_ID.test(id)) await this.#destroyByPublicId(id);
   }
 
   #destroyByPublicId(id) {
-    return this.#client.call("DELETE", `/v1/sessions/${id}?confirm`, { affinity: id, logout: true });
+    return this.#config.client.call("DELETE", `/v1/sessions/${id}?confirm`, { affinity: id, logout: true });
   }
 
   #callUser(method, user, options) {
+    this.#users.check(this.#namedOtherStore && !this.#generate);
     const name = userName(user);
-    return this.#client.call(method, `/v1/users/${encodeURIComponent(name)}/sessions`, { affinity: name, ...options });
-  }
-
-  /**
-   * For plain `session({ store })`: delays the response until the request's calls to the store have ended. After a
-   * `regenerate`, the response also waits until the old session has been ended. Applications often redirect without
-   * waiting for `save`. That works on Redis, where one connection keeps the commands in order, but here the browser's
-   * next request could overtake the save.
-   *
-   * It also saves the session's changes before the response starts. express-session would save them afterwards, so a
-   * logout that loses a race would already have been reported as a success.
-   */
-  #saveBeforeResponse(request) {
-    const { req, res, visit } = request;
-    const cookieId = req.sessionID;
-    function mustSave(startsSuccess) {
-      const { stored, regenerated, deferred } = visit;
-      if (!req.session || visit.hasFailed(req.session)) return false;
-      if (regenerated || deferred) return true;
-      if (!startsSuccess || !stored.exists || req.sessionID !== cookieId || req.session.id !== cookieId) return false;
-      return isModified(stored.attributes, toAttributes(req.session, stored.attributes));
-    }
-    const save = async (status, last, started) => {
-      await visit.pending;
-      visit.checkDeferred(req.session);
-      if (mustSave(!started && status < 400)) await this.#saveEarly(request, status, last);
-      if (visit.regenerated && !visit.failure) await visit.destroy(req.sessionID);
-      const isRefused = isLostRace(visit.failure) && !isDropped(visit.failure);
-      // If a save was refused, but the route has ignored the error and is about to report success, fail the request.
-      if (isRefused && !started && status < 400) throw visit.failure;
-    };
-    function prepare({ status, last }) {
-      const started = res.headersSent;
-      if (last) visit.status = status;
-      visit.continueAsGuest(req, !started);
-      if (visit.settled && !visit.regenerated && !mustSave(!started && status < 400)) return null;
-      return save(status, last, started);
-    }
-    // If the request has lost a race, its session cookie could overwrite the cookie of a concurrent login, or name a
-    // session that was never stored. So hide the ID from express-session, which sets no cookie for a request without an
-    // ID.
-    substituteInWriteHead(req, res, "sessionID", (id) => {
-      const { stored, deferred, failure } = visit;
-      const hasLost = deferred || isLostRace(failure) || stored.conflicted || stored.replaced;
-      return hasLost && stored.id === cookieId ? undefined : id;
+    return this.#config.client.call(method, `/v1/users/${encodeURIComponent(name)}/sessions`, {
+      affinity: name,
+      ...options,
     });
-    request.newReporter = holdResponse(res, prepare, (error) => this.#config.onError(error, req));
-  }
-
-  /**
-   * Saves before the response starts, in place of the save that express-session would make afterwards. It throws only
-   * for a lost race that fails the request.
-   *
-   * Any other error, such as an outage, is left for express-session to report, as with any store. express-session finds
-   * the session already saved, and calls the store's `touch`. Instead of calling a node, `touch` returns the result of
-   * this save, which is in `request.earlySave`.
-   */
-  async #saveEarly(request, status, last) {
-    const { req, visit } = request;
-    visit.status = status;
-    request.savingEarly = true;
-    req.session.touch();
-    const result = new Promise((resolve, reject) => req.session.save((error) => (error ? reject(error) : resolve())));
-    try {
-      await result;
-      // With `earlySave` set, express-session's `touch` at the end of the response calls no node. So set it only if the
-      // response ends now. A stream may run for long, so its `touch` must really reset the idle timeout.
-      if (last) request.earlySave = result;
-    } catch (error) {
-      if (!isLostRace(error)) request.earlySave = result;
-      else if (!isDropped(error)) throw error;
-    } finally {
-      request.savingEarly = false;
-      if (!last) visit.status = undefined;
-    }
   }
 
   /**
@@ -562,7 +535,13 @@ class KlatchStore extends expressSession.Store {
     if (!request) {
       request = new WebRequest(req, req.res, this.#newVisit(req.sessionID));
       this.#requests.set(req, request);
-      if (req.res?.headersSent === false) this.#saveBeforeResponse(request);
+      if (req.res?.headersSent === false) {
+        request.plain = new PlainResponse(request, (error) => this.#config.onError(error, req));
+        request.newReporter = request.plain.start((action) => this.#callAs(request, action));
+      } else {
+        request.visit.response = ResponseState.RESPONDED;
+      }
+      this.#sockets.admit(request);
       if (this.#config.hasLocks && req.res) this.#config.warn("lockPaths has no effect without store.middleware");
     }
     if (req.sessionStore === this) {
@@ -603,6 +582,7 @@ class KlatchStore extends expressSession.Store {
    */
   #track(req, origin) {
     const { reads } = origin.visit;
+    this.#users.inspect(req.session);
     if (reads) req.session = observe(req.session, reads);
     this.#origins.set(req.session, origin);
   }
@@ -631,7 +611,7 @@ class KlatchStore extends expressSession.Store {
   }
 
   #newVisit(id, version) {
-    return new Visit(this.#config, new StoredSession(this.#client, id, version));
+    return new Visit(this.#config, new StoredSession(this.#config.client, id, version));
   }
 }
 
@@ -648,10 +628,6 @@ function substituteInWriteHead(req, res, name, substitute) {
     }
   }
   res.writeHead = writeHeadWithSubstitute;
-}
-
-function asksForWebSocket(req) {
-  return req.method === "GET" && req.headers?.upgrade?.toLowerCase() === "websocket";
 }
 
 /**

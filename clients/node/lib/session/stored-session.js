@@ -57,7 +57,8 @@ class StoredSession {
   #lastAccess;
   #snapshot;
   // The session's lock, if this request has taken it: its `token`, the timer that extends it (`renewal`), the timer
-  // that gives it up after five minutes (`limit`), and an `error` once it has been given up.
+  // that gives it up after five minutes (`limit`), and an `error` once it has been given up. Its `session` is the
+  // StoredSession that has the session's current ID.
   #lock = {};
   // Whether the last write has timed out waiting for another request's lock. If so, the next write fails at once if the
   // session is still locked, so that the visitor does not wait twice.
@@ -129,16 +130,13 @@ class StoredSession {
   async read() {
     const response = await this.#find("GET", "/v1/session");
     if (response) this.#load(response.proof, response.body);
-    // Every stored session has the attribute `cookie`. If a replaced ID lacks it, another request's `regenerate` has
-    // cleared the session, so treat the session as missing.
-    if (this.replaced && !this.attributes.cookie) this.#state = "missing";
   }
 
   /** Reads the session like a stock store: the idle timeout keeps running, and a replaced ID has no session. */
   async peek() {
     const response = await this.#find("GET", "/v1/session?passive");
     if (response && !response.body.replaced) this.#load(response.proof, response.body);
-    this.replaced = false;
+    else if (response) this.replaced = true;
   }
 
   /**
@@ -148,15 +146,13 @@ class StoredSession {
   async lock(onError) {
     const ttl = `${LOCK_TTL_MS}ms`;
     const response = await this.#find("POST", "/v1/session/lock", { body: { ttl } });
-    // Without a response, the session has ended, or a login has replaced its ID. The request then has no session. Do
-    // not fall back on a read without the lock, because a replaced ID can still read its old values for ten seconds. A
-    // visitor could log in, call a locked path with his old cookie, and spend the same credit any number of times.
     if (!response) return;
     this.#load(response.proof, response.body.session);
     this.#lock.token = response.body.token;
+    this.#lock.session = this;
     this.#lock.renewal = setInterval(() => {
       // Extend the lock's TTL, and ignore a failure. If the lock expires as a result, the request's save fails.
-      this.#call("PUT", "/v1/session/lock", { body: { ttl } }).catch(() => {});
+      this.#lock.session.#call("PUT", "/v1/session/lock", { body: { ttl } }).catch(() => {});
     }, LOCK_RENEWAL_MS).unref();
     this.#lock.limit = setTimeout(() => this.loseLock(HELD_TOO_LONG, onError), MAX_LOCK_MS).unref();
   }
@@ -246,16 +242,17 @@ class StoredSession {
 
   /** Saves a change of only the cookie or the timeout, which depends on nothing that the request has read. */
   async saveBookkeeping(attributes, change, report, query) {
-    const snapshot = { ...emptySnapshot(report), bookkeeping: BOOKKEEPING };
+    const snapshot = emptySnapshot(report);
     await this.#write("/v1/session/save", this.id, attributes, { ...change, snapshot }, query);
   }
 
-  /** Moves the session to `id`, and releases its lock. */
+  /** Moves the session to `id`. It writes all `attributes` and releases the lock, unless the others say otherwise. */
   async rotate(id, attributes, fields, report, query) {
-    const body = { ...fields, attributes, ...credential(id).field };
+    const body = { attributes, ...fields, ...credential(id).field };
     this.#advance(
-      await this.#writeChecked("/v1/session/rotate", id, attributes, body, report, { ...query, release: true }),
+      await this.#writeChecked("/v1/session/rotate", id, attributes, body, report, { release: true, ...query }),
     );
+    this.#lock.session = this;
   }
 
   /**
@@ -403,7 +400,7 @@ class StoredSession {
  * method, route and status. If the write loses a race, the node decides from those whether the page is still served.
  */
 function emptySnapshot({ request, status }) {
-  return { version: "0", attributes: {}, ...request, status };
+  return { version: "0", attributes: {}, ...request, status, bookkeeping: BOOKKEEPING };
 }
 
 function writeHeaders(firstVisit) {

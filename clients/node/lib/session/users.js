@@ -12,16 +12,18 @@ function passportUser({ passport }) {
 /**
  * Returns a function that finds the user's name in a session's attributes. `select` is the store's option `user`. If
  * `select` throws, or returns a user that is neither a number nor a string, the function warns, and the session is
- * saved without a user.
+ * saved without a user. In the second case, it also calls `onNameless`.
  */
-function userFinder(select = passportUser, warn) {
+function userFinder(select = passportUser, warn, onNameless) {
   checkOption(typeof select === "function", "user must be a function");
   const consequence = "so such sessions cannot be listed or logged out by user";
   return (attributes) => {
     try {
       const user = select(attributes);
       if (isName(user)) return userName(user);
-      if (user) warn(`a user is neither a number nor a string, ${consequence}; the option user can select one`);
+      if (!user) return undefined;
+      onNameless();
+      warn(`a user is neither a number nor a string, ${consequence}; the option user can select one`);
     } catch (error) {
       warn(`the option user has thrown a ${error?.name}, ${consequence}`);
     }

@@ -4,14 +4,19 @@ const { KlatchError } = require("../client/errors.js");
 const { changedNames, isEmpty, isModified, toAttributes, toWrites } = require("./attributes.js");
 const { observerOf } = require("./observer.js");
 const { describeRequest } = require("./paths.js");
-const { isLostRace } = require("./races.js");
+const { isDropped, isLostRace } = require("./races.js");
 const { Identity, Progress, ResponseState, Visitor } = require("./states.js");
 const { StoredSession, lifetimeOf } = require("./stored-session.js");
 
 const MAX_READ_NAMES = 1_000; // a node accepts no more names in a snapshot's `read`
 
+// What a guest's old ID can still read after a login has changed the ID by itself, besides the attributes with "csrf" or
+// "xsrf" in their names. The second click on a login button needs those for its CSRF check.
+const KEPT_FOR_SECOND_CLICK = ["cookie"];
+
 const FIXATION =
-  "a user has logged in without a new session ID, which allows session fixation; call req.session.regenerate first";
+  "a user has logged in without a new session ID, which allows session fixation; call req.session.regenerate first, " +
+  "or log in before the response of a request that has store.middleware";
 const REUSED_ID =
   "a session with this ID has recently ended; to keep logouts final, the ID is refused for up to eleven minutes; " +
   "generate a new ID, or keep data whose IDs are reused on klatch's Redis port";
@@ -34,8 +39,10 @@ class Visit {
   // undefined under plain `session({ store })`.
   reads;
   // Maps a session ID to "issued" if this request has saved a new session under it, or to "replaced" if this request
-  // has moved on to another ID with `regenerate`.
+  // has moved on to another ID with `regenerate`. An ID is "changed" if a login has moved `req.session` itself to a
+  // new one; see IdChange.
   #ids = new Map();
+  changedId; // the ID that the last IdChange has given the session, if any
 
   // Four independent states of the request. states.js explains their values and transitions.
   response = ResponseState.STOCK;
@@ -81,6 +88,16 @@ class Visit {
   /** Whether all operations have ended, and none has left an error for the response to report. */
   get settled() {
     return !this.pending && !this.failure && !this.deferred;
+  }
+
+  /**
+   * Whether the session has a user of whom the node does not know, as after the application has added the option `user`.
+   * No revocation finds such a session, so even a request that only reads must save it.
+   */
+  get hasUnboundUser() {
+    const { exists, replaced, user, attributes } = this.stored;
+    if (!exists || replaced || user || this.hasReached(Progress.ATTEMPTED)) return false;
+    return Boolean(this.#config.userOf(attributes));
   }
 
   /** Reports whether the request's saves have got at least as far as `progress`, such as Progress.WRITTEN. */
@@ -187,10 +204,13 @@ class Visit {
    * `deferrable` save loses a race outside a lock, this method therefore reports success, and keeps the error in
    * `deferred`. This is called a deferred save. The store repeats it before the response, with the response's status.
    * From that status, the node decides whether the request fails, or is served without its changes.
+   *
+   * With an `idChange`, a save that logs a user in also gives the session a new ID.
    */
-  async save(id, session, stored, { logoutOthers, detached, deferrable } = {}) {
+  async save(id, session, stored, { logoutOthers, detached, deferrable, idChange } = {}) {
     const state = this.#capture(session, stored ?? this.stored, detached);
     state.onDryRun = this.onDryRun;
+    state.idChange = idChange;
     state.firstVisit = !stored;
     if (state.firstVisit && !this.stored.exists && this.#visitor === Visitor.GUEST) this.#visitor = Visitor.NEW;
     const written = observerOf(session)?.takeWrites() ?? [];
@@ -200,6 +220,7 @@ class Visit {
       if (this.#ids.get(id) === "replaced") {
         throw new KlatchError(409, "session-gone", "the session has been regenerated");
       }
+      if (stored === this.stored) id = this.#currentId(id);
       if (stored?.id !== id) stored = this.stored;
       if (detached) stored.forgetSaves();
       for (const name of written) stored.unsaved.add(name);
@@ -208,6 +229,8 @@ class Visit {
         if (stored.id === id && (stored.exists || stored.ended)) await this.#update(stored, state);
         else await this.#saveUnderNewId(id, state, logoutOthers);
       } catch (error) {
+        // The request has come with a replaced cookie, and what it writes, such as a CSRF token, belongs to no session.
+        if (deferrable && stored.replaced && isDropped(error)) return;
         if (!deferrable || isLocked || !isLostRace(error)) throw error;
         this.deferred = error;
       }
@@ -242,7 +265,7 @@ class Visit {
    */
   destroy(id) {
     return this.#enqueue(async () => {
-      if (id === this.stored.id || this.regenerated) await this.#delete(this.stored);
+      if (this.#currentId(id) === this.stored.id || this.regenerated) await this.#delete(this.stored);
       else await new StoredSession(this.#config.client, id).delete();
     });
   }
@@ -257,7 +280,7 @@ class Visit {
     return this.#enqueue(async () => {
       // `req.session` has an ID under which this request has neither loaded nor saved a session, so there is nothing to
       // end.
-      if (this.stored.exists && this.stored.id !== sessionID && !this.regenerated) return generate();
+      if (this.stored.exists && this.stored.id !== this.#currentId(sessionID) && !this.regenerated) return generate();
       try {
         if (this.stored.exists && (!willSave || this.#identity.userRemoved)) await this.#delete(this.stored);
       } finally {
@@ -307,6 +330,11 @@ class Visit {
     if (this.failure?.status !== 409) return Boolean(this.failure);
     const logsOut = session && this.stored.user && !this.#config.userOf(toAttributes(session));
     return !logsOut;
+  }
+
+  /** Returns the ID for an operation that has waited in the queue, where an earlier save may have changed the ID. */
+  #currentId(id) {
+    return this.#ids.get(id) === "changed" ? this.stored.id : id;
   }
 
   #loseOverdueLock() {
@@ -404,9 +432,13 @@ class Visit {
       return state.onDryRun({ version, keep, attributes });
     }
     if (!passive && idle !== stored.idle) change.idle = idle;
-    if (binds) Object.assign(change, { user, keepSecret: true });
-    if (binds && userChanged && this.#ids.get(stored.id) !== "issued") this.#config.warn(FIXATION);
     const query = { passive, confirm: this.#confirm, release: this.#holders?.size === 0 };
+    if (binds && userChanged && this.#ids.get(stored.id) !== "issued") {
+      const newId = this.canSetCookie && stored === this.stored ? state.idChange?.draw() : undefined;
+      if (newId) return this.#logInUnderNewId(newId, state, change, query.release || endsLogin);
+      this.#config.warn(FIXATION);
+    }
+    if (binds) Object.assign(change, { user, keepSecret: true });
     if (endsLogin && !user) {
       this.#identity.onUserRemoved();
       await stored.unbind(attributes, change, report, query);
@@ -415,6 +447,19 @@ class Visit {
     } else {
       await stored.save(attributes, change, report, query);
     }
+    this.#didWrite(stored, expires);
+  }
+
+  /** Saves a login that has not called `regenerate`. The node merges `change` like any save, and moves the session. */
+  async #logInUnderNewId(id, { attributes, report, user, expires, idChange }, change, release) {
+    const { stored } = this;
+    const oldId = stored.id;
+    const fields = { idle: stored.idle, ...change, user, automatic: true, csrf: KEPT_FOR_SECOND_CLICK };
+    await stored.rotate(id, attributes, fields, report, { confirm: this.#confirm, release });
+    this.#ids.set(oldId, "changed").set(id, "issued");
+    this.changedId = id;
+    idChange.apply(id);
+    this.#reach(Progress.ROTATED);
     this.#didWrite(stored, expires);
   }
 
@@ -453,7 +498,7 @@ class Visit {
       // The browser's cookie may name no session because a login in another tab has just replaced it. The cookie of a
       // new session would then overwrite the login's cookie. So send the old ID too. If a login has replaced that ID,
       // the node refuses the new session.
-      const sendsOldId = this.response === ResponseState.OPEN && !regenerated && !stored.exists && oldId !== id;
+      const sendsOldId = this.canSetCookie && !regenerated && !stored.exists && oldId !== id;
       await this.#create(id, state, sendsOldId ? oldId : undefined);
     }
     if (regenerated && oldId !== id) this.#ids.set(oldId, "replaced");

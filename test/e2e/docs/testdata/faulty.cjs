@@ -7,7 +7,8 @@ const { KlatchStore } = require("../../../../clients/node");
 
 const { FAULT, PORT } = process.env;
 const options = { secret: "secret", resave: false, saveUninitialized: false };
-const store = new KlatchStore(FAULT === "unknown-user" ? {} : { user: ({ account }) => account });
+const user = FAULT === "unknown-user" ? undefined : ({ account }) => account;
+const store = new KlatchStore({ application: "shop", user });
 const logins = new Map();
 
 const app = express();

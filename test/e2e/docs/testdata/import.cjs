@@ -42,7 +42,7 @@ async function hoursLeft(id) {
 }
 
 async function main() {
-  const variables = { store: new KlatchStore(), ...(await stores[name]()) };
+  const variables = { store: new KlatchStore({ application: "shop" }), ...(await stores[name]()) };
   const { store, old } = variables;
   const call = (method, ...args) => promisify(old[method]).apply(old, args);
   const [touched, undated, expired] = [randomUUID(), randomUUID(), randomUUID()];
