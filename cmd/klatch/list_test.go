@@ -107,7 +107,7 @@ func TestCommandsActOnAllApplicationsUnlessGivenOne(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, test := range []struct{ command, want string }{
-		{"session list -o json", `"application": "default"`},
+		{"session list -o json", `"application":"default"`},
 		{"user list --application default", "ann"},
 		{"user logout ann --application wiki", "sessions ended: 0"},
 		{"user logout ann", "sessions ended: 1"},

@@ -65,7 +65,7 @@ func (t *transition) repeatsLogin(old chain) bool {
 // attributes, and ends the first login's session, so that a voucher is never in two sessions. That is possible only if
 // the first login has used up none of those attributes, and no request has changed its session since.
 func (r rules) undoesLogin(old chain, t *transition) bool {
-	if !t.repeatsLogin(old) {
+	if !t.repeatsLogin(old) || old.last().Value.key == t.key { // a retry finds the session of its own first attempt
 		return false
 	}
 	alias, first := old[0].Value, old[1].Value

@@ -85,6 +85,10 @@ func TestRareScenariosAgreeWithTheModel(t *testing.T) {
 			start(2, plainAPI), do(2, rotate), startReader(3, snapshotAPI),
 			{op: wait, wait: grace}, {op: login, request: 3, user: "bob"},
 		}},
+		"the retry of a login does not take its own place": {1, []step{
+			start(2, middleware), do(2, logout), write(2, respond, set("b")), do(2, deliver),
+			start(3, middleware), logIn(3, nothing), start(4, snapshotAPI), logIn(4, nothing),
+		}},
 		"a logout link is refused rather than dropped": {1, []step{
 			{op: begin, request: 2, browser: browsers[0], entry: middleware, kind: redirect, looks: everything},
 			do(2, load), start(3, middleware), write(3, save, set("b")),

@@ -163,6 +163,11 @@ func (apiNode) Name() string                         { return "node" }
 func (n apiNode) ByHost(string) (*api.Tenant, error) { return n.tenant, nil }
 func (n apiNode) ByName(string) (*api.Tenant, error) { return n.tenant, nil }
 
+// healthy is a cluster without outages. It lets the trace show an unexpected 503.
+type healthy struct{ api.Topology }
+
+func (healthy) InSharedOutage() bool { return false }
+
 func newWorld(t *testing.T, s scenario) *world {
 	settings := sessiondb.Settings{
 		Idle: s.defaults.idle, Absolute: s.defaults.absolute, MaxSessions: s.perUser, Sticky: s.sticky,
@@ -193,7 +198,7 @@ func newWorld(t *testing.T, s scenario) *world {
 			Space: proto.DefaultTenant, Sessions: *w.nodes.Internal(i),
 			Policy: sessionhttp.WithDefaults(sessionhttp.Policy{}),
 		}}
-		w.apis[i] = api.New(api.Options{Service: &admin.Service{
+		w.apis[i] = api.New(api.Options{Topology: healthy{}, Service: &admin.Service{
 			Node: node, Tenants: node, Problems: health.New(log), Guard: access.NewGuard(log), Logger: log,
 		}}).Public(nil)
 	}
