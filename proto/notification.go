@@ -21,7 +21,7 @@ type Notification interface {
 func Notifications() []Notification {
 	return []Notification{
 		Invalidate{}, Touched{}, Purge{}, LeaseFreed{}, Waiting{}, Event{}, EventCursor{}, TenantChanged{},
-		Unsettled{}, NextWriter{},
+		Unsettled{}, NextWriter{}, Logout{},
 	}
 }
 

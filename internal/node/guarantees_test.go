@@ -74,7 +74,7 @@ func TestRollbackUndoesCachedWritesOfEveryKind(t *testing.T) {
 	})
 }
 
-func TestRollbackUndoesCachedDeletesOfEveryKind(t *testing.T) {
+func TestRollbackUndoesCachedDeletesExceptLogouts(t *testing.T) {
 	t.Parallel()
 	inWarmRig(t, func(r *rig, kinds []cachedKind) {
 		before := r.records()
@@ -84,7 +84,9 @@ func TestRollbackUndoesCachedDeletesOfEveryKind(t *testing.T) {
 		}
 		r.rollBack(before)
 		for _, n := range r.nodes {
-			n.wantServed(exceptResponses(kinds), true)
+			for _, kind := range exceptResponses(kinds) {
+				n.wantServed([]cachedKind{kind}, kind.name != "session" && kind.name != "user")
+			}
 		}
 	})
 }

@@ -102,6 +102,8 @@ func (s *services) apply(from proto.Sender, item proto.Notification) {
 		s.events.Receive(from, it)
 	case proto.EventCursor:
 		s.events.Join(it)
+	case proto.Logout:
+		s.sessions.ReceiveLogout(it)
 	}
 }
 

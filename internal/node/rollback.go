@@ -2,13 +2,10 @@ package node
 
 import (
 	"context"
-	"fmt"
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/clock"
 	"klatch/internal/storage/rollback"
-	"klatch/internal/telemetry/health"
 	"klatch/proto"
 )
 
@@ -23,15 +20,20 @@ type rollbacks struct {
 	services *services
 	monitor  *rollback.Monitor
 	count    atomic.Uint64
-	last     atomic.Pointer[time.Time] // when the last one was handled
+	replays  *replays
 }
 
 func newRollbacks(s *services) *rollbacks {
-	r := &rollbacks{services: s}
+	r := &rollbacks{services: s, replays: newReplays(s)}
 	r.monitor = rollback.New(rollback.Options{
 		Store: s.storage.driver, Tenant: proto.DefaultTenant, Incarnation: s.self.Incarnation, Now: s.now,
-		Paused: s.storage.observed.Refuses, Heartbeat: s.storage.observed.Heartbeat, Handle: r.handle,
-		Rounds: s.storage.rounds,
+		Paused: s.storage.observed.Refuses, Handle: r.handle, Rounds: s.storage.rounds,
+		Heartbeat: func(began time.Time) {
+			s.storage.observed.Heartbeat(began)
+			if r.replays.heartbeat() {
+				r.monitor.Report()
+			}
+		},
 	})
 	return r
 }
@@ -45,18 +47,12 @@ func (r *rollbacks) handle(event rollback.Event) {
 		return
 	}
 	r.Drop()
+	r.replays.request(event.Lost)
 	if event.Lost.IsZero() {
 		r.services.logger.Info("the store has restarted or failed over; dropped the cached records")
 		return
 	}
 	r.count.Add(1)
-	r.last.Store(new(r.services.now()))
-	r.services.problems.Set(health.StoreRolledBack, fmt.Sprintf(
-		"the store went back in time (detected at %s), by a crash, a failover or a restore: "+
-			"acknowledged writes are lost. After a restore or with asynchronous replication, "+
-			"sessions that were logged out may be valid again. "+
-			"All cached state was dropped. This warning ends after %.0f minutes",
-		event.Lost.UTC().Format(time.RFC3339), rollbackWarning.Minutes()))
 }
 
 // Drop implements identity.Memory.
@@ -70,6 +66,7 @@ func (r *rollbacks) Drop() {
 func (r *rollbacks) Reload(ctx context.Context, served bool) error {
 	ctx, cancel := context.WithTimeout(ctx, reloadTimeout)
 	defer cancel()
+	r.services.sessions.Logouts().Clear() // the restore has decided which logouts apply to its records
 	r.services.tenants.Reset()
 	if err := r.services.tenants.Refresh(ctx); err != nil {
 		return err
@@ -80,13 +77,4 @@ func (r *rollbacks) Reload(ctx context.Context, served bool) error {
 		r.Drop() // this node has observed no lost write
 	}
 	return nil
-}
-
-// expireWarning clears the rollback problem after rollbackWarning. It runs until ctx is done.
-func (r *rollbacks) expireWarning(ctx context.Context) {
-	for clock.Sleep(ctx, time.Minute) == nil {
-		if last := r.last.Load(); last != nil && clock.Elapsed(*last, r.services.now()) >= rollbackWarning {
-			r.services.problems.Set(health.StoreRolledBack, "")
-		}
-	}
 }

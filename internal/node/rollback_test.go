@@ -3,6 +3,7 @@ package node
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"klatch/internal/telemetry/health"
 	"klatch/internal/tenant"
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/logouts"
 	"klatch/proto"
 )
 
@@ -22,13 +24,7 @@ func TestNodesDropCachedStateAfterFailoverToLaggingStandby(t *testing.T) {
 	kept, err := writer.Sessions().Create(ctx, sessiondb.Draft{})
 	noError(t, err)
 	noError(t, setCart(ctx, writer, kept.ID(), "old"))
-	lsn, err := p.primary.Exec("postgres", "SELECT pg_current_wal_lsn()")
-	noError(t, err)
-	testkit.Eventually(t, 30*time.Second, func() error {
-		_, err := p.standby.Exec("postgres", fmt.Sprintf("SELECT 1 / (pg_last_wal_replay_lsn() >= '%s')::int", lsn))
-		return err
-	})
-	p.standby.Stop()
+	p.letStandbyLag(t)
 
 	noError(t, setCart(ctx, writer, kept.ID(), "lost"))
 	_, _, err = writer.Documents().Put(ctx, "lost", document.Draft{}, document.Condition{})
@@ -77,6 +73,80 @@ func TestNodesDropCachedStateAfterFailoverToLaggingStandby(t *testing.T) {
 			t.Errorf("%s: an object from before the rollback is valid, want it purged", n.Name())
 		}
 	}
+}
+
+// letStandbyLag stops the standby once it has all writes so far.
+func (p replicatedPostgres) letStandbyLag(t *testing.T) {
+	t.Helper()
+	lsn, err := p.primary.Exec("postgres", "SELECT pg_current_wal_lsn()")
+	noError(t, err)
+	testkit.Eventually(t, 30*time.Second, func() error {
+		_, err := p.standby.Exec("postgres", fmt.Sprintf("SELECT 1 / (pg_last_wal_replay_lsn() >= '%s')::int", lsn))
+		return err
+	})
+	p.standby.Stop()
+}
+
+// The node that has served the logouts is gone by the time of the promotion.
+func TestLogoutsSurviveFailoverToLaggingStandby(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	p := startReplicatedPostgres(t)
+	writer, survivor := p.nodes[0], p.nodes[1]
+	kinds := logouts.All()
+	managers := func(n *Node) (all []*sessiondb.Manager) {
+		for _, kind := range kinds {
+			space := proto.DefaultTenant
+			if kind.Name == logouts.Everyone.Name {
+				space = "other"
+			}
+			all = append(all, n.Sessions().Tenant(space, n.Sessions().Settings()))
+		}
+		return all
+	}
+	var logins []logouts.Login
+	for _, m := range managers(writer) {
+		logins = append(logins, logouts.LogIn(t, m, ""))
+	}
+	bystander := logouts.LogIn(t, writer.Sessions(), "")
+	p.letStandbyLag(t)
+	for i, m := range managers(writer) {
+		kinds[i].End(t, m, logins[i])
+	}
+	testkit.WaitFor(t, 30*time.Second, "the peer to know all logouts", func() bool {
+		return len(survivor.Sessions().Logouts().All()) >= len(writer.Sessions().Logouts().All())
+	})
+	noError(t, writer.Close())
+	p.primary.Stop()
+	noError(t, p.standby.Restart())
+	_, err := p.standby.Exec("postgres", "SELECT pg_promote()")
+	noError(t, err)
+	promoted := time.Now()
+
+	// Half of the sessions are requested from the moment of the promotion. The others are left to the replay.
+	for i, m := range managers(survivor) {
+		if i%2 == 1 {
+			continue
+		}
+		testkit.Eventually(t, 30*time.Second, func() error {
+			if logins[i].Check(m, true) == nil {
+				t.Fatalf("%s: the session is served again", kinds[i].Name)
+			}
+			return logins[i].Check(m, false)
+		})
+	}
+	testkit.WaitFor(t, 30*time.Second, "the replay", func() bool {
+		return strings.Contains(fmt.Sprint(survivor.problems.Now()), "has repeated the logouts")
+	})
+	t.Logf("the logouts were repeated %s after the promotion", time.Since(promoted))
+	survivor.Sessions().Logouts().Clear() // from here on, only the store keeps the users out
+	survivor.rollbacks.Drop()
+	for i, m := range managers(survivor) {
+		if err := logins[i].Check(m, false); err != nil {
+			t.Errorf("%s: %v", kinds[i].Name, err)
+		}
+	}
+	noError(t, bystander.Check(survivor.Sessions(), true))
 }
 
 func TestNodesDoNotWarnAfterSynchronousFailover(t *testing.T) {

@@ -99,6 +99,9 @@ func (m *Manager) delete(ctx context.Context, id string, d deletion) (Deleted, e
 		if errors.Is(err, store.ErrConflict) && ctx.Err() == nil { // the cache entry was stale, and has been dropped
 			return m.delete(ctx, id, d)
 		}
+		if err == nil {
+			m.sessions.announceEnd(target.Value)
+		}
 	case errors.Is(err, ErrNotFound), errors.Is(err, record.ErrApplied):
 		// An earlier attempt with an unknown outcome may have done the work.
 		err = cmp.Or(record.AwaitDurable(ctx, barrier), ErrNotFound)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/journal"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -32,12 +33,14 @@ type epochTable struct {
 	records    *record.Engine
 	table      record.Handle[*epochRecord]
 	prefetches *pool
+	logouts    *journal.Journal
 }
 
 // newEpochTable returns a table that calls changed when a peer has written an epoch.
-func newEpochTable(records *record.Engine, changed func(proto.Key)) *epochTable {
-	table := record.NewTable(records, record.Kind[*epochRecord]{
-		ID: proto.KindEpoch, Decode: decodeEpoch,
+func newEpochTable(records *record.Engine, logouts *journal.Journal, changed func(proto.Key)) *epochTable {
+	t := &epochTable{records: records, logouts: logouts, prefetches: &pool{slots: make(chan struct{}, 1)}}
+	t.table = record.NewTable(records, record.Kind[*epochRecord]{
+		ID: proto.KindEpoch, Decode: t.decodeChecked,
 		Missing: func() *epochRecord { return &epochRecord{} },
 		Corrupt: func(error) (*epochRecord, error) { return &epochRecord{Version: corruptEpoch}, nil },
 		OnNotification: func(_ proto.Sender, notification proto.Notification) {
@@ -46,7 +49,7 @@ func newEpochTable(records *record.Engine, changed func(proto.Key)) *epochTable 
 			}
 		},
 	})
-	return &epochTable{records: records, table: table, prefetches: &pool{slots: make(chan struct{}, 1)}}
+	return t
 }
 
 // epochRecord is a decoded epoch. It is shared between requests and immutable.
@@ -85,7 +88,7 @@ func (l epochLookup) wait() (proto.Version, error) {
 // the caller can read another record in the same round trip. The caller must call wait on the result.
 func (t *epochTable) lookup(ctx context.Context, tenant string, now time.Time) epochLookup {
 	if entry, ok := t.table.Recent(proto.TenantEpochKey(tenant), now, epochMaxAge); ok {
-		return epochLookup{epoch: entry.Value.Version}
+		return epochLookup{epoch: t.current(tenant, entry.Value.Version)}
 	}
 	result := make(chan epochLookup, 1)
 	go func() {
@@ -131,7 +134,7 @@ func (t *epochTable) peek(tenant string) (epoch proto.Version, ok bool) {
 	if !ok {
 		return 0, false
 	}
-	return entry.Value.Version, true
+	return t.current(tenant, entry.Value.Version), true
 }
 
 // hasEnded reports whether this node knows, without a store read, that a LogoutAll has ended a session.
@@ -144,11 +147,13 @@ func (t *epochTable) read(ctx context.Context, tenant string, level Level) (epoc
 	entry, err := t.table.Get(ctx, proto.TenantEpochKey(tenant), record.Want{Level: level})
 	switch {
 	case errors.Is(err, store.ErrNotFound):
-		return epochRecord{}, nil
+		return epochRecord{Version: t.current(tenant, 0)}, nil
 	case err != nil:
 		return epochRecord{}, err
 	}
-	return *entry.Value, nil
+	epoch := *entry.Value
+	epoch.Version = t.current(tenant, epoch.Version)
+	return epoch, nil
 }
 
 // advance starts a new epoch and returns it.
@@ -160,7 +165,7 @@ func (t *epochTable) advance(ctx context.Context, tenant string) (proto.Version,
 			earlier := append(slices.Clone(old.Earlier), old.Version)
 			next.Earlier = earlier[max(0, len(earlier)-maxEarlierEpochs):]
 		}
-		next.Version = t.records.Clock.Next(next.Version)
+		next.Version = t.records.Clock.Next(t.current(tenant, next.Version))
 		value := epochRecord(next)
 		return &record.Write[*epochRecord]{Value: &value, Encoded: next.Encode(), TTL: store.Forever}, nil
 	}

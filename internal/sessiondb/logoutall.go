@@ -55,6 +55,7 @@ func (m *Manager) endEpoch(ctx context.Context) (unconfirmed []string, err error
 		return nil, err
 	}
 	key := proto.TenantEpochKey(m.tenant)
+	m.sessions.announce(proto.Logout{Key: key, At: epoch})
 	m.sessions.watches.wake(key)
 	m.sessions.cleanups.Go(func() {
 		_, _ = m.sweepIfNeeded(m.sessions.watches.closing) // on failure, ResumeSweeps tries again

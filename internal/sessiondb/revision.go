@@ -24,6 +24,8 @@ type revision struct {
 	// superseded is set if another writer had already replaced this revision by the time the write was confirmed. The
 	// next save must reload first. Superseded revisions are never cached.
 	superseded bool
+	// loggedOut is set if the node knew of the session's logout when it read this live record; see replay.go.
+	loggedOut bool
 
 	// recorded is set when a peer announces that it has written a later access time.
 	recorded atomic.Bool

@@ -11,6 +11,7 @@ import (
 
 	"klatch/internal/clock"
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/journal"
 	"klatch/internal/sessiondb/reminder"
 	"klatch/internal/storage/monitor"
 	"klatch/proto"
@@ -24,6 +25,7 @@ type sessionTable struct {
 	users     *userTable
 	epochs    *epochTable
 	reminders *reminder.Queues
+	logouts   *journal.Journal
 
 	// These are updated whenever a session is written or ends, on this node or on a peer.
 	locks     lockObserver
@@ -34,6 +36,7 @@ type sessionTable struct {
 	cleanups *pool         // expiries, and the upkeep of the users' lists
 	expiring chan struct{} // semaphore for the expiries, which take none of the pool's slots
 	corrupt  atomic.Uint64 // reads of undecodable records
+	repeated atomic.Uint64 // see Manager.RepeatedLogouts
 }
 
 // lockObserver is told of the writes that concern the locks.
@@ -60,10 +63,11 @@ func newSessionTable(records *record.Engine, opts tableOptions) *sessionTable {
 	t.deadlines.Limit = records.MaxTimers
 	t.touches = &touches{sessions: t, writers: newPool()}
 	t.users = newUserTable(records, opts.replicates, t.watches.wake)
-	t.epochs = newEpochTable(records, t.watches.wake)
+	t.logouts = newJournal(records)
+	t.epochs = newEpochTable(records, t.logouts, t.watches.wake)
 	t.reminders = reminder.New(records, opts.writable)
 	t.table = record.NewTable(records, record.Kind[*revision]{
-		ID: proto.KindSession, Decode: decode, Corrupt: t.corruptSession, Weigh: (*revision).weight,
+		ID: proto.KindSession, Decode: t.decodeChecked, Corrupt: t.corruptSession, Weigh: (*revision).weight,
 		DeadClass:  (*revision).deadClass,
 		Revoked:    t.epochs.hasEnded,
 		Replicable: func(key proto.Key, r *revision) bool { return !r.isTombstone() && opts.replicates(key) },
@@ -172,6 +176,8 @@ func (t *sessionTable) fetch(ctx context.Context, key proto.Key, want record.Wan
 		}
 		if err == nil && ended {
 			entry, err = t.reap(ctx, entry, revoker, epoch)
+		} else if err == nil && entry.Value.loggedOut {
+			entry, err = t.endAgain(ctx, entry, want.Level)
 		}
 		return err
 	})

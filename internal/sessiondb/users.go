@@ -116,26 +116,32 @@ func (u UserIndex) LogoutUserFor(ctx context.Context, name, proof string) (uncon
 	ctx, cancel := record.Detach(ForLogout(ctx))
 	defer cancel()
 	var ended []proto.UserSession
+	var before *userRecord
+	var after *proto.User
 	attempts := 0
 	turn := u.users.turns.AwaitUrgent(ctx, u.key(name))
 	version, err := u.users.update(ctx, u.key(name), turn, func(old *userRecord) *proto.User {
 		ended = append(ended, old.Sessions...) // append, because an earlier attempt may have been applied
+		before = old
 		attempts++
 		// A thief could keep the user's record changing, so that the revocation loses every compare-and-swap. Give up,
 		// and delete the record instead.
 		if attempts > starvedAfter {
 			return nil
 		}
-		return u.sessions.rules().revoke(old, u.application.name, caller)
+		after = u.sessions.rules().revoke(old, u.application.name, caller)
+		return after
 	})
 	if errors.Is(err, store.ErrNoSpace) || err == nil && attempts > starvedAfter {
 		version = 0
+		after = nil
 		err = u.users.erase(ctx, u.key(name)) // a missing record also revokes all sessions
 	}
 	turn.End()
 	if err != nil {
 		return nil, err
 	}
+	u.sessions.announceRevocation(u.key(name), before, after)
 	u.clearLater(name, ended)
 	revoked := proto.Invalidate{Key: u.key(name), Version: version, Dead: version == 0}
 	return u.users.records.Confirm(ctx, revoked), nil

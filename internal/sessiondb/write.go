@@ -65,6 +65,9 @@ func (t *sessionTable) run(
 				err = cmp.Or(err, t.awaitForCreated(ctx, w, t.remind(w)))
 			}
 		}
+		if err == nil && refusal == nil {
+			t.announcePlan(p, records)
+		}
 		return err
 	})
 	if err != nil {

@@ -68,6 +68,7 @@ func TestGatePassesOnlyInvalidationsUntilItTrusts(t *testing.T) {
 		"Touched":       {"trusted", "Touched"},
 		"Waiting":       {"trusted", "Waiting"},
 		"NextWriter":    {"trusted", "NextWriter"},
+		"Logout":        {"trusted", "Logout"},
 	}
 	for _, item := range proto.Notifications() {
 		withGate(t, func(t *testing.T, f *fixture) {
