@@ -65,7 +65,7 @@ func (b *backups) Start(h *module.Host) error {
 	}
 	b.schedule = &archive.Schedule{
 		Dir: s.dir, Cluster: h.Config.Cluster, Every: s.every, Keep: s.keep,
-		Write: b.write, Problems: h.Problems, Logger: h.Logger,
+		Store: h.Driver, Write: b.write, Problems: h.Problems, Logger: h.Logger,
 		// A node that is not ready may have the wrong store or an empty one; its backups must not rotate out good ones.
 		Ready: func() bool {
 			ready, _ := h.Node.Ready()

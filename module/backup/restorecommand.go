@@ -30,7 +30,7 @@ func newStoreRestore(schema config.Schema) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore FILE",
 		Short: "Restore a backup, while nodes run",
-		Long: `Make the store hold exactly the records of a backup. If FILE is -, it is read from standard input.
+		Long: `Make the store hold the records of a backup. If FILE is -, it is read from standard input.
 
 The store must be empty, unless you add --replace. Its records are then saved first, as a backup in the directory of
 the store, or in the working directory if the store is a database server. Restore that file to undo the command.
@@ -39,7 +39,8 @@ A backup that is truncated, corrupt, forged or too large is refused before anyth
 interrupted later, run it again. On Couchbase, stop all nodes first.
 
 Nodes respond with 503 during the restore, and become ready by themselves afterwards. Sessions are as they were at the
-time of the backup: users who have logged out since then are logged in again, unless their idle timeout has passed.`,
+time of the backup, but those that have been logged out or revoked in the replaced store stay so. An empty store, or
+that of another cluster, has no record of logouts, so those users are logged in again.`,
 		Example: `  klatch store restore --replace klatch.backup
   klatch store restore --replace --store cluster:/var/lib/klatch - < klatch.backup
   klatch store restore --store couchbase://db1/klatch --store.user klatch klatch.backup`,
@@ -50,6 +51,8 @@ time of the backup: users who have logged out since then are logged in again, un
 	cmd.Flags().StringVar(&restorer.SaveTo, "save-to", "", "new `file` for the records that --replace replaces")
 	cmd.Flags().BoolVar(&restorer.SkipCorrupt, "skip-corrupt", false,
 		"leave out encrypted records that fail authentication, instead of failing")
+	cmd.Flags().BoolVar(&restorer.UndoLogouts, "undo-logouts", false,
+		"also restore the sessions that have been logged out or deleted since the backup")
 	target := cli.StoreTarget{Schema: schema}
 	return target.Command(cmd, func(ctx context.Context, args []string) error {
 		if restorer.SaveTo != "" && !restorer.Replace {
@@ -59,7 +62,7 @@ time of the backup: users who have logged out since then are logged in again, un
 		if err != nil {
 			return err
 		}
-		records, err := restore(cmd, restorer, cfg, args[0])
+		restored, err := restore(cmd, restorer, cfg, args[0])
 		switch {
 		case errors.Is(err, archive.ErrUnfinished):
 			return fmt.Errorf("%w. To finish it, run: %s", err, replaceCommand(cmd, args[0]))
@@ -70,14 +73,14 @@ time of the backup: users who have logged out since then are logged in again, un
 			return err
 		}
 		url := node.LocateStore(&cfg).URL
-		result := map[string]any{"store": url, "records": records}
-		return target.Printf(result, "%d records are restored in %s\n", records, url)
+		result := map[string]any{"store": url, "records": restored.Records, "loggedOut": restored.LoggedOut}
+		return target.Printf(result, "%d records are restored in %s\n", restored.Records, url)
 	})
 }
 
-func restore(cmd *cobra.Command, r archive.Restorer, cfg config.Config, path string) (records int, err error) {
+func restore(cmd *cobra.Command, r archive.Restorer, cfg config.Config, path string) (_ archive.Restored, err error) {
 	if r.Keys, err = cfg.StoreKeys(); err != nil {
-		return 0, err
+		return archive.Restored{}, err
 	}
 	dir, _ := cfg.StoreDir()
 	dir = cmp.Or(dir, ".") // the only writable directory in a container
@@ -86,11 +89,11 @@ func restore(cmd *cobra.Command, r archive.Restorer, cfg config.Config, path str
 		r.SaveTo = filepath.Join(dir, name)
 	}
 	if r.SaveTo, err = filepath.Abs(r.SaveTo); err != nil {
-		return 0, err
+		return archive.Restored{}, err
 	}
 	file, err := openSeekable(cmd.InOrStdin(), path, dir)
 	if err != nil {
-		return 0, err
+		return archive.Restored{}, err
 	}
 	defer file.Close()
 	r.Open = func(ctx context.Context) (store.Conn, error) { return node.OpenStore(ctx, cfg, zap.NewNop()) }

@@ -32,9 +32,13 @@ const format = 3
 
 // header is the first line.
 type header struct {
-	Format int       `json:"klatchBackup"`
-	Taken  time.Time `json:"taken"`
+	Format  int       `json:"klatchBackup"`
+	Taken   time.Time `json:"taken"`
+	History history   `json:"backups,omitempty"` // that of the store
 }
+
+// all returns the backups whose records this one continues, including itself.
+func (h header) all() history { return h.History.with(h.Taken) }
 
 // line is a record or the trailer.
 type line struct {
@@ -69,12 +73,13 @@ var errPartial error = &store.RefusedError{
 }
 
 // Write writes a point-in-time backup of s. Corrupt records are omitted and noted in the backup. Write fails while the
-// store is being restored, and may return [ErrNodesRunning].
+// store is being restored, and may return [ErrNodesRunning]. It changes nothing in s but its history.
 func Write(ctx context.Context, s store.Store, now time.Time, out io.Writer) (summary Summary, err error) {
 	sum := sha256.New()
 	buffered := bufio.NewWriterSize(out, 64<<10)
 	encoder := json.NewEncoder(io.MultiWriter(sum, buffered))
-	if err := encoder.Encode(header{Format: format, Taken: now.UTC()}); err != nil {
+	h := header{Format: format, Taken: now.UTC(), History: noteBackup(ctx, s, now)}
+	if err := encoder.Encode(h); err != nil {
 		return summary, err
 	}
 	skipped, err := bulk.Split(snapshot(ctx, s, func(key proto.Key, value []byte, expires time.Time) error {
@@ -107,43 +112,44 @@ func Write(ctx context.Context, s store.Store, now time.Time, out io.Writer) (su
 
 // Check verifies a backup. It returns an error if the backup is truncated or has been modified.
 func Check(in io.Reader) (Summary, error) {
-	return read(in, func(bulk.Record) error { return nil })
+	_, summary, err := read(in, func(bulk.Record) error { return nil })
+	return summary, err
 }
 
 // read calls visit for each record in a backup. Truncation or modification is reported only at the end.
-func read(in io.Reader, visit func(bulk.Record) error) (summary Summary, err error) {
+func read(in io.Reader, visit func(bulk.Record) error) (h header, summary Summary, err error) {
 	sum := sha256.New()
 	lines := bufio.NewReaderSize(in, 64<<10)
 	first, err := lines.ReadBytes('\n')
-	var h header
 	if err != nil || json.Unmarshal(first, &h) != nil || h.Format == 0 {
-		return summary, fmt.Errorf("%w: it has no backup header", ErrMalformed)
+		return h, summary, fmt.Errorf("%w: it has no backup header", ErrMalformed)
 	}
 	if h.Format != format {
-		return summary, fmt.Errorf("the backup was made by another release: its format is %d, this release reads %d",
-			h.Format, format)
+		return h, summary, fmt.Errorf(
+			"the backup was made by another release: its format is %d, this release reads %d", h.Format, format)
 	}
 	sum.Write(first)
 	for {
 		text, err := lines.ReadBytes('\n')
 		var l line
 		if err != nil || json.Unmarshal(text, &l) != nil {
-			return summary, fmt.Errorf("%w: it is truncated or corrupt after %d records", ErrMalformed, summary.Records)
+			return h, summary, fmt.Errorf("%w: it is truncated or corrupt after %d records",
+				ErrMalformed, summary.Records)
 		}
 		if l.Records != nil {
 			if *l.Records != summary.Records || l.SHA256 != hex.EncodeToString(sum.Sum(nil)) {
-				return summary, fmt.Errorf("%w: its checksum is wrong", ErrMalformed)
+				return h, summary, fmt.Errorf("%w: its checksum is wrong", ErrMalformed)
 			}
 			if rest, err := io.ReadAll(io.LimitReader(lines, 64)); err != nil || len(bytes.TrimSpace(rest)) > 0 {
-				return summary, errors.Join(fmt.Errorf("%w: it has trailing data", ErrMalformed), err)
+				return h, summary, errors.Join(fmt.Errorf("%w: it has trailing data", ErrMalformed), err)
 			}
 			summary.Corruption = l.Corruption
-			return summary, nil
+			return h, summary, nil
 		}
 		sum.Write(text)
 		key, err := proto.ParseKey(l.Key)
 		if err != nil {
-			return summary, fmt.Errorf("%w: %w", ErrMalformed, err)
+			return h, summary, fmt.Errorf("%w: %w", ErrMalformed, err)
 		}
 		summary.add(key, l.Value)
 		r := bulk.Record{Key: key, Value: l.Value}
@@ -151,7 +157,7 @@ func read(in io.Reader, visit func(bulk.Record) error) (summary Summary, err err
 			r.Expires = time.UnixMilli(l.Expires)
 		}
 		if err := visit(r); err != nil {
-			return summary, err
+			return h, summary, err
 		}
 	}
 }

@@ -68,7 +68,8 @@ func (k kept) Snapshot(ctx context.Context, visit func(proto.Key, []byte, time.T
 
 func restore(ctx context.Context, s store.Conn, file []byte) (int, error) {
 	open := func(context.Context) (store.Conn, error) { return kept{s}, nil }
-	return (archive.Restorer{Open: open, Keys: encryption.Off()}).Restore(ctx, bytes.NewReader(file))
+	restored, err := (archive.Restorer{Open: open, Keys: encryption.Off()}).Restore(ctx, bytes.NewReader(file))
+	return restored.Records, err
 }
 
 var (

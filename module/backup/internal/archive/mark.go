@@ -49,16 +49,23 @@ func (t *target) setID(ctx context.Context, id identity.ID) error {
 }
 
 // claim marks the store as incomplete, so that its records may be replaced. First it stops all writes of nodes, and
-// calls release, which sees the final records. If release fails, nodes use the store again.
-func (t *target) claim(ctx context.Context, release func() error) error {
+// calls release and compare, which see the final records. If one fails, nodes use the store again. After an interrupted
+// command, claim calls only compare.
+func (t *target) claim(ctx context.Context, release, compare func() error) error {
 	if t.id.Mark() == identity.Partial {
-		return t.mark(ctx, identity.Partial) // the records come from an interrupted command
+		if err := t.mark(ctx, identity.Partial); err != nil {
+			return err
+		}
+		return compare()
 	}
 	before := t.id
 	if err := t.mark(ctx, identity.Frozen); err != nil {
 		return err
 	}
 	err := release()
+	if err == nil {
+		err = compare()
+	}
 	if err == nil {
 		return t.mark(ctx, identity.Partial)
 	}
@@ -77,7 +84,7 @@ func (t *target) claim(ctx context.Context, release func() error) error {
 
 // claimEmpty is like claim, and returns ErrInUse for a store with records. A store that cannot fence the writes of
 // nodes counts as empty only if no node has used it yet.
-func (t *target) claimEmpty(ctx context.Context) error {
+func (t *target) claimEmpty(ctx context.Context, compare func() error) error {
 	if _, fences := t.Store.(store.Snapshotter); !fences && t.id != "" && !t.id.Restoring() {
 		return ErrInUse
 	}
@@ -93,7 +100,7 @@ func (t *target) claimEmpty(ctx context.Context) error {
 			return err
 		}
 	}
-	return t.claim(ctx, check)
+	return t.claim(ctx, check, compare)
 }
 
 // liveNodes returns the names of the nodes that have a liveness record in a store.

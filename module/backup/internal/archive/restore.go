@@ -33,16 +33,25 @@ type Restorer struct {
 	SaveTo  string
 	// SkipCorrupt skips records that fail authentication instead of failing the restore.
 	SkipCorrupt bool
+	// UndoLogouts also restores the sessions that have ended in the store since the backup.
+	UndoLogouts bool
 
 	Written func()            // called for each record; may be nil
 	Say     func(text string) // called with notices for the operator; may be nil
 }
 
-// Restore makes the store hold exactly the records of a backup, with new versions, and gives it a new ID. It returns
-// the number of records. The input is read twice: a backup that is invalid or does not fit changes nothing.
+// Restored is the result of a restore.
+type Restored struct {
+	Records   int
+	LoggedOut int // the unexpired sessions that were left out, because they have ended since the backup
+}
+
+// Restore makes the store hold the records of a backup, with new versions, and gives it a new ID. It leaves out the
+// sessions that have ended in that store. The input is read twice: a backup that is invalid or does not fit changes
+// nothing.
 //
 // If the error wraps [ErrUnfinished], call Restore again, with this or another backup.
-func (r Restorer) Restore(ctx context.Context, in io.ReadSeeker) (records int, err error) {
+func (r Restorer) Restore(ctx context.Context, in io.ReadSeeker) (result Restored, err error) {
 	if r.Written == nil {
 		r.Written = func() {}
 	}
@@ -51,75 +60,89 @@ func (r Restorer) Restore(ctx context.Context, in io.ReadSeeker) (records int, e
 	}
 	content, err := r.validate(in)
 	if err != nil {
-		return 0, err
+		return result, err
 	}
 	s, err := r.Open(ctx)
 	if err != nil {
-		return 0, err
+		return result, err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
 	to, err := newTarget(ctx, s)
 	if err != nil {
-		return 0, err
+		return result, err
 	}
 	if err := r.checkTarget(ctx, to, content); err != nil {
-		return 0, err
+		return result, err
 	}
-	if err := r.replace(ctx, to, content, in); err != nil {
+	kept, err := r.replace(ctx, to, content, in)
+	if err != nil {
 		if errors.Is(err, store.ErrReplaced) {
-			return 0, fmt.Errorf("another restore has taken over the store: %w", err)
+			return result, fmt.Errorf("another restore has taken over the store: %w", err)
 		}
 		if to.id.Restoring() || errors.Is(err, store.ErrAmbiguous) {
 			err = fmt.Errorf("%w: %w", ErrUnfinished, err)
 		}
-		return 0, err
+		return result, err
 	}
-	return len(content.keys), nil
+	r.report(kept, content)
+	return Restored{Records: len(content.keys) - len(kept.ended), LoggedOut: kept.count}, nil
 }
 
 // replace performs all the steps that modify the store.
-func (r Restorer) replace(ctx context.Context, to *target, content contents, in io.ReadSeeker) error {
+func (r Restorer) replace(ctx context.Context, to *target, content contents, in io.ReadSeeker) (logouts, error) {
 	nodes, err := liveNodes(ctx, to.Store)
 	// Nodes do not renew their liveness records while the store is marked.
 	watched := len(nodes) > 0 || errors.Is(err, store.ErrUnavailable) || to.id.Restoring()
-	marked, err := r.claim(ctx, to, content)
+	marked, kept, err := r.claim(ctx, to, content)
+	if err == nil {
+		err = r.write(ctx, to, content, kept, in)
+	}
+	if err == nil && watched {
+		err = clock.Sleep(ctx, identity.NoticeTime-time.Since(marked))
+	}
 	if err != nil {
+		return kept, err
+	}
+	return kept, to.mark(ctx, identity.Restored)
+}
+
+// write replaces the records of a store that the command has claimed.
+func (r Restorer) write(ctx context.Context, to *target, content contents, kept logouts, in io.ReadSeeker) error {
+	versions := newVersions(r.Keys)
+	if err := r.endSessions(ctx, to, content, kept, versions); err != nil {
 		return err
 	}
-	versions := newVersions(r.Keys)
 	if err := r.deleteOthers(ctx, to, content, versions); err != nil {
 		return err
 	}
-	if err := r.putAll(ctx, to, in, versions); err != nil {
+	if err := r.putAll(ctx, to, in, kept, versions); err != nil {
 		return err
 	}
-	err = identity.Retry(ctx, func() error { return keyregistry.RetireOthers(to.pinned(ctx), to, r.Keys) })
-	if err != nil {
+	if err := to.writeNote(ctx, historyKey, content.history()); err != nil {
 		return err
 	}
-	if watched {
-		if err := clock.Sleep(ctx, identity.NoticeTime-time.Since(marked)); err != nil {
-			return err
-		}
-	}
-	return to.mark(ctx, identity.Restored)
+	return identity.Retry(ctx, func() error { return keyregistry.RetireOthers(to.pinned(ctx), to, r.Keys) })
 }
 
 // savedKey is the record in which a restore notes where it saved the replaced records.
 var savedKey = proto.NodeKey(idKey.Tenant, "#replaced")
 
-// claim fences all node writes and saves the records about to be replaced. It returns a time by which writes had
-// stopped.
-func (r Restorer) claim(ctx context.Context, to *target, content contents) (marked time.Time, err error) {
+// claim fences all node writes, saves the records about to be replaced, and finds their logouts. It returns a time by
+// which writes had stopped.
+func (r Restorer) claim(ctx context.Context, to *target, content contents) (marked time.Time, kept logouts, err error) {
 	if to.id.Mark() == identity.Partial {
 		if saved, err := to.Get(ctx, savedKey); err == nil {
 			r.Say(fmt.Sprintf("finishing an interrupted restore; the last replaced records are saved in %s",
 				saved.Value))
 		}
 	}
+	compare := func() (err error) {
+		kept, err = r.findLogouts(ctx, to, content)
+		return err
+	}
 	if !r.Replace {
-		err = to.claimEmpty(ctx)
-		return time.Now(), err
+		err = to.claimEmpty(ctx, compare)
+		return time.Now(), kept, err
 	}
 	err = to.claim(ctx, func() error {
 		marked = time.Now()
@@ -128,8 +151,8 @@ func (r Restorer) claim(ctx context.Context, to *target, content contents) (mark
 				"use --save-to to choose another file", err)
 		}
 		return checkSpace(ctx, to.Store, content) // the saved file may share the store's disk
-	})
-	return cmp.Or(marked, time.Now()), err
+	}, compare)
+	return cmp.Or(marked, time.Now()), kept, err
 }
 
 func (r Restorer) save(ctx context.Context, to *target) error {
@@ -187,13 +210,16 @@ func (r Restorer) deleteOthers(ctx context.Context, to *target, content contents
 	return w.Wait()
 }
 
-// putAll writes all records of a backup, stopping at the first failure.
-func (r Restorer) putAll(ctx context.Context, to *target, in io.ReadSeeker, versions *versions) error {
+// putAll writes all records of a backup but the sessions that have ended, stopping at the first failure.
+func (r Restorer) putAll(ctx context.Context, to *target, in io.ReadSeeker, kept logouts, versions *versions) error {
 	if _, err := in.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
 	w := bulk.NewWriters(to.pinned(ctx))
-	_, err := read(in, func(one bulk.Record) error {
+	_, _, err := read(in, func(one bulk.Record) error {
+		if kept.ended[one.Key] != 0 {
+			return nil
+		}
 		value, err := r.Keys.Decrypt(one.Key, one.Value)
 		if errors.Is(err, store.ErrCorrupt) && r.SkipCorrupt {
 			return nil
@@ -202,7 +228,7 @@ func (r Restorer) putAll(ctx context.Context, to *target, in io.ReadSeeker, vers
 		}
 		r.Written()
 		return w.Run(func(ctx context.Context) error {
-			one.Value = r.Keys.Encrypt(one.Key, versions.renew(one.Key, value))
+			one.Value = r.Keys.Encrypt(one.Key, versions.renew(one.Key, kept.unlist(one.Key, value)))
 			return identity.Retry(ctx, func() error { return bulk.Put(ctx, to, one, store.Any) })
 		})
 	})

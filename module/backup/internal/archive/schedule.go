@@ -19,6 +19,7 @@ import (
 	"klatch/internal/platform/atomicfile"
 	"klatch/internal/platform/disk"
 	"klatch/internal/telemetry/health"
+	"klatch/store"
 )
 
 const (
@@ -39,22 +40,24 @@ const (
 // Failed is the problem of a node whose last scheduled backup has failed or is overdue.
 var Failed = health.Kind{Name: "backup-failed"}
 
-// Schedule writes periodic backups to a directory and prunes the oldest. The file names are its only state, so a
+// Schedule writes periodic backups to a directory and prunes the oldest. The files are its only state, so a
 // restart neither skips nor repeats a backup, and nodes that share the directory write only one backup per interval.
 // All exported fields except Space are required.
 type Schedule struct {
 	Dir     string
-	Cluster string // part of the file names, so that clusters can share a directory
+	Cluster string // part of the file names, so that an operator can tell clusters apart
 	Every   time.Duration
 	Keep    int
 
+	Store    store.Store                            // the one that Write backs up
 	Write    func(context.Context, io.Writer) error // writes one backup
 	Ready    func() bool                            // reports whether the node can use its store
 	Problems *health.Problems                       // receives Failed
 	Logger   *zap.Logger
 	Space    func(dir string) (disk.Space, error) // default disk.SpaceAt
 
-	newest atomic.Int64 // Unix seconds
+	newest  atomic.Int64 // Unix seconds
+	origins origins
 }
 
 // Newest returns the Unix time of the newest complete backup in the directory, or 0. It is safe for concurrent use.
@@ -114,8 +117,14 @@ func (s *Schedule) step(ctx context.Context) (time.Duration, error) {
 	if err := atomicfile.MkdirAll(s.Dir, 0o700); err != nil {
 		return 0, err
 	}
+	ready := s.Ready()
+	if ready {
+		if err := s.readOrigin(ctx); err != nil {
+			return 0, err
+		}
+	}
 	wait, err := s.untilDue()
-	if err != nil || wait > 0 || !s.Ready() {
+	if err != nil || wait > 0 || !ready {
 		return wait, err
 	}
 	lock, err := os.OpenFile(filepath.Join(s.Dir, "."+s.prefix()+"lock"), os.O_RDWR|os.O_CREATE, 0o600)
@@ -128,10 +137,20 @@ func (s *Schedule) step(ctx context.Context) (time.Duration, error) {
 	} else if err != nil {
 		return 0, err
 	}
-	if wait, err := s.untilDue(); err != nil || wait > 0 { // another node may just have finished
+	if err := s.readOrigin(ctx); err != nil { // another node may just have finished, perhaps the store's first backup
+		return 0, err
+	}
+	if wait, err := s.untilDue(); err != nil || wait > 0 {
 		return wait, err
 	}
-	if err := s.backUp(ctx); err != nil {
+	now := time.Now()
+	if _, err := os.Lstat(s.path(now)); err == nil { // another cluster has written one in this second
+		return 0, nil
+	}
+	if err := s.backUp(ctx, now); err != nil {
+		return 0, err
+	}
+	if err := s.readOrigin(ctx); err != nil {
 		return 0, err
 	}
 	wait, err = s.untilDue()
@@ -160,7 +179,7 @@ func (s *Schedule) list() (complete []time.Time, temporary []string, err error) 
 			complete = append(complete, taken)
 		}
 	}
-	return complete, temporary, err
+	return s.withoutForeign(complete), temporary, err
 }
 
 func (s *Schedule) untilDue() (time.Duration, error) {
@@ -175,7 +194,7 @@ func (s *Schedule) untilDue() (time.Duration, error) {
 }
 
 // backUp writes one backup and then prunes the oldest. The caller must hold the directory lock.
-func (s *Schedule) backUp(ctx context.Context) error {
+func (s *Schedule) backUp(ctx context.Context, now time.Time) error {
 	older, temporary, err := s.list()
 	if err != nil {
 		return err
@@ -191,7 +210,7 @@ func (s *Schedule) backUp(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, maxDuration)
 	defer cancel()
-	path, summary, err := Save(s.path(time.Now()), func(file io.Writer) error {
+	path, summary, err := Save(s.path(now), func(file io.Writer) error {
 		return s.Write(ctx, &boundedWriter{file, room})
 	})
 	if err != nil {

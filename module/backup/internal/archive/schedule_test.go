@@ -26,7 +26,7 @@ import (
 func hourly(dir string, s store.Store) *archive.Schedule {
 	return &archive.Schedule{
 		Dir: dir, Cluster: "c", Every: time.Hour, Keep: 2, Problems: health.New(zap.NewNop()), Logger: zap.NewNop(),
-		Ready: func() bool { return true },
+		Store: s, Ready: func() bool { return true },
 		Space: func(string) (disk.Space, error) { return disk.Space{Free: 1 << 30, Total: 1 << 30}, nil },
 		Write: func(ctx context.Context, out io.Writer) error {
 			_, err := archive.Write(ctx, s, time.Now(), out)
@@ -167,5 +167,23 @@ func TestScheduleStopsWhileItsDiskHangs(t *testing.T) {
 			return disk.Space{}, errors.New("too late")
 		}
 		runFor(t, time.Minute, s) // synctest reports a deadlock if Run waits for the disk
+	})
+}
+
+// Staging has a copy of production's configuration, and so the same directory and the same name.
+func TestSchedulesOfTwoClustersKeepTheirOwnBackups(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		production := hourly(dir, filled(t, map[string]string{"of": "production"}))
+		staging := hourly(dir, filled(t, map[string]string{"of": "staging"}))
+		runFor(t, 5*time.Hour+time.Minute, production, staging)
+		files, _ := filepath.Glob(filepath.Join(dir, "*.backup"))
+		got := map[string]int{}
+		for _, file := range files {
+			got[recordsOfFile(t, file)["of"]]++
+		}
+		if got["production"] != 2 || got["staging"] != 2 {
+			t.Errorf("backups = %v, want two of each cluster", got)
+		}
 	})
 }

@@ -21,6 +21,19 @@ type contents struct {
 	keys    map[proto.Key]bool
 	bytes   int64 // total size of keys and values
 	largest int   // size of the largest record
+
+	header     header
+	incomplete bool // records of the backup's store are left out
+	sessions   map[proto.Key]backupSession
+	tenants    map[string]bool // those that have sessions
+}
+
+// history returns the history of a store into which the backup is restored.
+func (c contents) history() history {
+	if c.incomplete { // the missing sessions have not ended, and an earlier backup may bring them back
+		return history{}.with(c.header.Taken)
+	}
+	return c.header.all()
 }
 
 // growth is the most that a new version and encryption can add to a record, in bytes.
@@ -28,13 +41,16 @@ const growth = 128
 
 // validate reads a whole backup, and returns an error unless all of its records can be restored.
 func (r Restorer) validate(in io.Reader) (contents, error) {
-	content := contents{keys: map[proto.Key]bool{}}
+	content := contents{
+		keys: map[proto.Key]bool{}, sessions: map[proto.Key]backupSession{}, tenants: map[string]bool{},
+	}
+	now := time.Now()
 	var corrupt bulk.Corruption
 	var plain int     // unencrypted records that the keys do not allow
 	var unknown int   // records of kinds that this binary does not know
 	var invalid error // reported only if the checksum matches
-	summary, err := read(in, func(one bulk.Record) error {
-		_, err := r.Keys.Decrypt(one.Key, one.Value)
+	h, summary, err := read(in, func(one bulk.Record) error {
+		value, err := r.Keys.Decrypt(one.Key, one.Value)
 		switch {
 		case one.Key.Kind == proto.KindNode:
 			err = fmt.Errorf("%w: it has the internal record %s", ErrMalformed, one.Key)
@@ -52,6 +68,7 @@ func (r Restorer) validate(in io.Reader) (contents, error) {
 		}
 		size := len(one.Key.Tenant) + len(one.Key.ID) + len(one.Value) + growth
 		content.keys[one.Key] = true
+		content.addSession(one, value, now)
 		if one.Key.Kind.Info().Name == "" {
 			unknown++
 		}
@@ -77,6 +94,8 @@ func (r Restorer) validate(in io.Reader) (contents, error) {
 	case corrupt.Records > 0:
 		r.Say(fmt.Sprintf("warning: %v: skipping them", corrupt.Err()))
 	}
+	content.header = h
+	content.incomplete = summary.Corruption != "" || corrupt.Records > 0
 	if summary.Corruption != "" {
 		r.Say("warning: the backup lacks some records: " + summary.Corruption)
 	}
