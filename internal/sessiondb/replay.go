@@ -46,8 +46,8 @@ func (t *sessionTable) announce(logout proto.Logout) {
 	t.records.Publish(logout)
 }
 
-// ReceiveLogout adds a peer's logout to the journal, and does not block. Gossip alone must not end a session. The logout
-// of one session proves itself, because its nonce is only in the store. Any other counts once the store shows it.
+// ReceiveLogout adds a peer's logout to the journal, and does not block. Gossip alone must not end a session. The
+// logout of one session proves itself, because gossip does not show its nonce. Any other counts once the store has it.
 func (m *Manager) ReceiveLogout(logout proto.Logout) {
 	t := m.sessions
 	if logout.Key.Kind == proto.KindSession {

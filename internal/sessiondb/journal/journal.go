@@ -143,8 +143,9 @@ func (j *Journal) dropOldest(full bool) {
 		delete(j.sessions, oldest.Login)
 		return
 	}
-	j.users[oldest.Key] = slices.DeleteFunc(j.users[oldest.Key], func(l proto.Logout) bool { return l == oldest.Logout })
-	if len(j.users[oldest.Key]) == 0 {
+	others := slices.DeleteFunc(j.users[oldest.Key], func(l proto.Logout) bool { return l == oldest.Logout })
+	j.users[oldest.Key] = others
+	if len(others) == 0 {
 		delete(j.users, oldest.Key)
 	}
 }
@@ -187,7 +188,7 @@ func (j *Journal) Ends(key proto.Key, s *proto.Session) bool {
 		return false
 	}
 	return slices.ContainsFunc(j.users[proto.NewKey(key.Tenant, proto.KindUser, s.User)], func(l proto.Logout) bool {
-		// After a rollback, Ann logs in again under the epoch that she has revoked. Only its time tells that login apart.
+		// After a rollback, Ann logs in again under the revoked epoch. Only its time tells that login apart.
 		return s.UserEpoch <= l.Login && Reaches(l, s.Application, s.LoggedIn())
 	})
 }

@@ -181,7 +181,8 @@ func TestRestoreKeepsLogoutsAfterInterruptionAtEachWrite(t *testing.T) {
 					source.logIn(append(endedUsers, "ann")...)
 					source.write(proto.NewKey("shop~0", proto.KindSession, "a"), &proto.Session{User: "of the shop"})
 					source.write(proto.NewKey("shop~0", proto.KindUser, "of the shop"), &proto.User{})
-					source.write(proto.TenantLogKey("default"), &proto.TenantLog{Recent: []*proto.Tenant{{Name: "shop"}}})
+					tenants := &proto.TenantLog{Recent: []*proto.Tenant{{Name: "shop"}}}
+					source.write(proto.TenantLogKey("default"), tenants)
 					file := source.backUp()
 					if diverged {
 						for _, user := range append(endedUsers, "ann") {
@@ -281,7 +282,8 @@ func TestRestoreBringsBackWhatTheStoreHasLost(t *testing.T) {
 			s.remove(sessionOf("gone"))
 			r := s.restorer()
 			r.Open = func(context.Context) (store.Conn, error) {
-				return unreadable{lasting{Store: s.Store}, []proto.Key{sessionOf("skipped"), recordOf("user skipped")}}, nil
+				corrupt := []proto.Key{sessionOf("skipped"), recordOf("user skipped")}
+				return unreadable{lasting{Store: s.Store}, corrupt}, nil
 			}
 			s.expectSaid(s.restore(r, file), "warning: 3 sessions are restored")
 			s.expect("forged", "skipped", "user skipped")
@@ -303,12 +305,13 @@ func (u unreadable) Get(ctx context.Context, key proto.Key) (store.Record, error
 }
 
 func (u unreadable) Snapshot(ctx context.Context, visit func(proto.Key, []byte, time.Time) error) error {
-	return errors.Join(store.ErrCorrupt, u.lasting.Snapshot(ctx, func(key proto.Key, value []byte, at time.Time) error {
+	err := u.lasting.Snapshot(ctx, func(key proto.Key, value []byte, at time.Time) error {
 		if slices.Contains(u.corrupt, key) {
 			return nil
 		}
 		return visit(key, value, at)
-	}))
+	})
+	return errors.Join(err, store.ErrCorrupt)
 }
 
 // withoutHistory returns a backup as 0.3.0 writes it, which leaves no trace in the store.
@@ -338,7 +341,8 @@ func TestRestoreRecognizesTheStoreOfAnOlderBackupByItsSessions(t *testing.T) {
 }
 
 func TestBackupOfAFullStoreSucceeds(t *testing.T) {
-	full := lasting{Store: filled(t, map[string]string{"a": "1"}), before: func([]byte) error { return store.ErrNoSpace }}
+	full := lasting{Store: filled(t, map[string]string{"a": "1"})}
+	full.before = func([]byte) error { return store.ErrNoSpace }
 	if got, err := archive.Check(bytes.NewReader(taken(t, full))); err != nil || got.Records != 1 {
 		t.Errorf("Check = %+v, %v, want 1 record", got, err)
 	}

@@ -49,7 +49,7 @@ func (t *target) setID(ctx context.Context, id identity.ID) error {
 }
 
 // claim marks the store as incomplete, so that its records may be replaced. First it stops all writes of nodes, and
-// calls release and compare, which see the final records. If one fails, nodes use the store again. After an interrupted
+// calls compare and release, which see the final records. If one fails, nodes use the store again. After an interrupted
 // command, claim calls only compare.
 func (t *target) claim(ctx context.Context, release, compare func() error) error {
 	if t.id.Mark() == identity.Partial {
@@ -62,9 +62,9 @@ func (t *target) claim(ctx context.Context, release, compare func() error) error
 	if err := t.mark(ctx, identity.Frozen); err != nil {
 		return err
 	}
-	err := release()
+	err := compare()
 	if err == nil {
-		err = compare()
+		err = release()
 	}
 	if err == nil {
 		return t.mark(ctx, identity.Partial)
