@@ -8,6 +8,7 @@ from django.core.exceptions import ImproperlyConfigured
 # KLATCH_NODES, KLATCH_TOKEN_FILE and KLATCH_CA in the environment name the cluster.
 SESSION_ENGINE = "klatch.django"
 KLATCH = {
+    "APPLICATION": "shop",
     "LOCK_PATHS": ["/cart"],  # a session's requests below /cart take turns, so that two tabs cannot lose an item
     "USER": lambda session: session.get("user"),  # not needed with django.contrib.auth
 }

@@ -18,11 +18,14 @@ ATTEMPT_TIMEOUT = 3.0
 OPTIONAL_TIMEOUT = 5.0  # limits an optional call, but leaves it time for a second node after a hung one
 FIRST_BACKOFF = 0.05
 MAX_BACKOFF = 1.0
+SURVEY_INTERVAL = 0.01  # seconds between two looks at whether the first probes have finished
 
 to_json = json.JSONEncoder(separators=(",", ":"), allow_nan=False).encode
 
 # The routes that have to wait if another request holds the session's lock.
 _WAITING_ROUTE = re.compile(r"POST /v1/sessions?/(?:[^/]+/)?(lock|save|rotate)(?:$|\?)")
+# The routes that list or end sessions by user or by ID. They would report success in a cluster that lacks the sessions.
+_REVOKING_ROUTES = ("GET /v1/users/", "DELETE /v1/users/", "DELETE /v1/sessions/")
 _CACHE_ROUTES = "POST /v1/application-caches/"
 
 _random = random.SystemRandom()  # the shared generator would disturb an application that has seeded it
@@ -39,6 +42,10 @@ class Operation(NamedTuple):
     logout: bool
     optional: bool = False
     slack: float = 0
+
+    @property
+    def revokes(self) -> bool:
+        return self.route.startswith(_REVOKING_ROUTES) or (self.logout and "logoutOthers" in (self.body or ()))
 
     def encode(self, wait: float) -> Request:
         """Return the request of an attempt that may wait that many seconds for the session's lock."""
@@ -79,6 +86,8 @@ class Call:
 
     def run(self) -> Response:
         """Return the successful response, or raise KlatchError."""
+        if self._operation.revokes:
+            self._await_survey()
         while True:
             address = self._choose()
             if not address:
@@ -87,10 +96,19 @@ class Call:
             elif response := self._attempt(address):
                 return response
 
+    def _await_survey(self) -> None:
+        """Wait for the probes that could show different clusters, because a job may revoke right after its start."""
+        began = _now()
+        while not self._cluster.is_surveyed and not self._cluster.mismatch and _now() - began < ATTEMPT_TIMEOUT:
+            _sleep(SURVEY_INTERVAL)
+        self._deadline += _now() - began
+
     def _choose(self) -> Address | None:
         """Return the best address that has not been tried, if any. Raise KlatchError if the call must end."""
         if self._cluster.inherited:
             raise KlatchError("forked", "the call began before a fork, and only the parent process completes it", 503)
+        if mismatch := self._cluster.mismatch:
+            raise KlatchError("different-clusters", mismatch, 503)
         candidates = self._cluster.candidates(self._operation.key)
         address = next((other for other in candidates if other not in self._tried), None)
         if self._partial and not address:

@@ -94,6 +94,9 @@ class Client:
         except KlatchError as error:
             if error.code == "unavailable" or call.status in _FAILURES:
                 self._record_failure(call, write, error)
+            elif error.code == "different-clusters":  # which Cluster has logged
+                with self._lock:
+                    self._counters["failures"] += 1
             if error.warning:
                 self.log_conflict(error.warning)
             raise
@@ -120,7 +123,8 @@ class Client:
     def health(self) -> dict[str, Any]:
         self.cluster.start()
         nodes = [address.health() for address in self.cluster.addresses]
-        return {"available": self.cluster.available, "nodes": nodes, **self._counters}
+        available = self.cluster.available and not self.cluster.mismatch
+        return {"available": available, "nodes": nodes, **self._counters}
 
     def _record_success(self, write: bool) -> None:
         with self._lock:

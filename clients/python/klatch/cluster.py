@@ -15,6 +15,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from .address import Address, Target, is_ip
+from .mismatch import Mismatch
 from .pool import Kind
 
 ROUND_INTERVAL = 2.0
@@ -52,7 +53,13 @@ class Cluster:
         self._checked: weakref.WeakSet[Target | Address] = weakref.WeakSet()
         self._discovery_due = settings.discovery
         self._announced = False
-        self._mismatch_logged = False
+        self._mismatch = Mismatch()
+        # When a probe names a second cluster, all configured addresses are probed again at once, to find out whether
+        # the first is still there. _doubt is Mismatch.changes at that moment, and _probed has its value at the start of
+        # each address's last finished probe.
+        self._doubt = 0
+        self._probed: weakref.WeakKeyDictionary[Address, int] = weakref.WeakKeyDictionary()
+        self._may_doubt = True  # once in each round, so that no node can cause a busy loop of probes
         self._down_since = math.inf
         self._last_result = -math.inf
         self._started = False
@@ -70,6 +77,17 @@ class Cluster:
     @property
     def available(self) -> bool:
         return any(address.ready for address in self.addresses)
+
+    @property
+    def mismatch(self) -> str:
+        """Why all calls must fail, if the configured nodes keep naming different clusters, or else an empty string."""
+        return self._mismatch.problem(time.monotonic())
+
+    @property
+    def is_surveyed(self) -> bool:
+        """Whether the probes have had the chance to show that the configured nodes are in different clusters."""
+        with self._lock:
+            return all(target in self._checked for target in self._configured) and not self._unsurveyed()
 
     @property
     def down(self) -> bool:
@@ -136,6 +154,7 @@ class Cluster:
         """Start a round of lookups and probes."""
         with self._lock:
             self._discovery_due = self._settings.discovery
+            self._may_doubt = True
             # Each finished probe calls _track_outage. Call it here too, because if the first DNS lookup hangs, there is
             # no address to probe, and the outage would go unnoticed.
             self._track_outage(time.monotonic())
@@ -181,6 +200,8 @@ class Cluster:
         finally:
             with self._lock:
                 self._in_flight.remove(subject)
+                if subject in self._probed and subject in self._unsurveyed() and not self.inherited:
+                    self._start(subject, self._probe)  # the doubt arose during its probe
                 self._finished.notify_all()
 
     def _resolve(self, target: Target) -> None:
@@ -196,11 +217,13 @@ class Cluster:
     def _probe(self, address: Address) -> None:
         began = time.monotonic()
         was_ready = address.state == "ready"
+        changes_before = self._mismatch.changes
         address.probe()
         with self._lock:
             if self._closed.is_set() or self.inherited or address not in self.addresses:
                 return
             self._track_outage(began)
+            new_mismatch = self._compare_cluster(address, changes_before)
             # Fetch the member list once in each round of probes, from one of the healthiest addresses. Among those, use
             # the one whose probe finishes first, so that a slow node does not delay discovery.
             discover = self._discovery_due and self._is_best_source(address)
@@ -208,7 +231,8 @@ class Cluster:
                 self._discovery_due = False
         if self._announced and (address.state == "ready") != was_ready:
             self._log_change(address)
-        self._check_cluster()
+        if new_mismatch:
+            logger.error("klatch: %s", new_mismatch)
         if discover:
             self._discover(address)
 
@@ -254,22 +278,27 @@ class Cluster:
         else:
             logger.info("klatch: node %s is ready", str(address))
 
-    def _check_cluster(self) -> None:
-        """Log an error, once, if two configured nodes belong to different clusters."""
-        ready = [address for address in self.addresses if address.ready and not address.learned and address.cluster]
-        other = next((address for address in ready if address.cluster != ready[0].cluster), None)
-        with self._lock:
-            if not other or self._mismatch_logged:
-                return
-            self._mismatch_logged = True
-        logger.error(
-            "klatch: %s and %s are in different clusters, so users will lose their sessions. "
-            "Configure only nodes that share one store.",
-            str(ready[0]),
-            str(other),
-        )
-
     # The caller of each method below must hold self._lock.
+
+    def _compare_cluster(self, address: Address, changes_before: int) -> str:
+        """Record the result of a probe. If it is the first to show different clusters, return the text to log."""
+        self._probed[address] = changes_before
+        if not address.ready or address.learned or not address.cluster:
+            return ""
+        was_known = bool(self.mismatch)
+        self._mismatch.record(address.cluster, str(address), changes_before, time.monotonic())
+        if self.mismatch:
+            return "" if was_known else self.mismatch
+        if self._may_doubt and self._doubt < self._mismatch.changes:
+            self._may_doubt = False
+            self._doubt = self._mismatch.changes
+            for other in self._unsurveyed():
+                self._start(other, self._probe)
+        return ""
+
+    def _unsurveyed(self) -> list[Address]:
+        """Return the configured addresses that have had no probe, or none since a second cluster was seen."""
+        return [other for other in self.addresses if not other.learned and self._probed.get(other, -1) < self._doubt]
 
     def _start_lookup(self, target: Target) -> None:
         if is_ip(target.hostname):

@@ -31,6 +31,7 @@ class ImportResult(NamedTuple):
 
 def import_all(
     get_client: Callable[[], Client],
+    application: str,
     sessions: Iterator[tuple[str, Fields | None]],
     total: int,
     progress: Callable[[str], object],
@@ -48,12 +49,13 @@ def import_all(
     began = time.monotonic()
     outcomes: Counter[str] = Counter()
     found_user = False
+    create = functools.partial(_create, get_client, application, site)
     with ThreadPoolExecutor(_THREADS) as pool:
         while batch := list(itertools.islice(sessions, _BATCH_SIZE)):
             changes = {key: change for key, change in batch if change}
             found_user = found_user or any("user" in change for change in changes.values())
             outcomes["failed"] += len(batch) - len(changes)
-            outcomes.update(pool.map(functools.partial(_create, get_client, site), changes.keys(), changes.values()))
+            outcomes.update(pool.map(create, changes.keys(), changes.values()))
             done = outcomes.total()
             if done < total:
                 seconds_left = (time.monotonic() - began) / done * (total - done)
@@ -63,9 +65,9 @@ def import_all(
     return ImportResult(**outcomes)
 
 
-def _create(get_client: Callable[[], Client], site: str, key: str, change: Fields) -> str:
+def _create(get_client: Callable[[], Client], application: str, site: str, key: str, change: Fields) -> str:
     """Create one session, and return the name of the field of ImportResult that counts it."""
-    remote = RemoteSession(get_client, None)
+    remote = RemoteSession(get_client, application, None)
     remote.site = site
     try:
         remote.create(key, change)

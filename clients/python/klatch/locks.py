@@ -23,7 +23,7 @@ logger = logging.getLogger("klatch")
 class Lock:
     """A session's lock that a node has granted."""
 
-    def __init__(self, client: Client, secret: str, token: str) -> None:
+    def __init__(self, client: Client, application: str, secret: str, token: str) -> None:
         self.secret = secret
         self.token = token
         # The session's latest version. While the lock is held, no other request can save a newer one.
@@ -34,6 +34,7 @@ class Lock:
         # lock's token, so that the node refuses them instead of saving them without the lock.
         self.lost = False
         self._client = client
+        self._application = application
         self._pid = os.getpid()
         self._deadline = time.monotonic() + MAX_LOCK_TIME
         self._stopped = False
@@ -81,6 +82,7 @@ class Lock:
 
     def _call(self, route: str, body: object = None) -> None:
         headers = {
+            "Klatch-Application": self._application,
             "Klatch-Session": self.secret,
             "Klatch-After": self.version,
             "Klatch-Proof": self.proof,

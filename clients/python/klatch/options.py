@@ -5,6 +5,7 @@ import re
 from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any
+from urllib.parse import quote
 
 from .client import Client
 from .cluster import Settings
@@ -20,6 +21,7 @@ def parse_options(given: Options, own_defaults: Options, label: Callable[[str], 
     "KLATCH_NODES".
     """
     defaults = {
+        "APPLICATION": None,
         "NODES": (os.environ.get("KLATCH_NODES") or "http://127.0.0.1:7070").split(","),
         "TOKEN": os.environ.get("KLATCH_TOKEN"),
         "CA": os.environ.get("KLATCH_CA"),
@@ -43,6 +45,20 @@ def parse_options(given: Options, own_defaults: Options, label: Callable[[str], 
     if not re.fullmatch("[!-~]*", options["TOKEN"]):
         raise ValueError(f"{label('TOKEN')} must be the single line that klatch token new prints")
     return options
+
+
+def application_of(options: Options, label: Callable[[str], str]) -> str:
+    """Return the application's name in the form for the header Klatch-Application. Sessions need one; caches do not."""
+    name = options.get("APPLICATION")
+    if name is None:
+        raise ValueError(
+            f"{label('APPLICATION')} must name this application, such as 'shop'. Applications share their sessions and "
+            "users only if they have the same name. To keep the sessions of an installation that had no name, use "
+            "'default'."
+        )
+    if not isinstance(name, str) or not name.isprintable() or not 1 <= len(name.encode()) <= 256:
+        raise ValueError(f"{label('APPLICATION')} must be a printable string of 1 to 256 bytes")
+    return quote(name, safe="")
 
 
 def parse_paths(entries: Iterable[str], label: str) -> Paths:

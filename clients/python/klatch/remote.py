@@ -44,7 +44,10 @@ class RemoteSession:
     passive = True  # if True, only a save resets the session's idle timeout, and a read or a lock does not
     lock_wait = LOCK_WAIT  # seconds for which a call waits if another request holds the session's lock
 
-    def __init__(self, get_client: Callable[[], Client], key: str | None, locks: Locks | None = None) -> None:
+    def __init__(
+        self, get_client: Callable[[], Client], application: str, key: str | None, locks: Locks | None = None
+    ) -> None:
+        self.application = application  # the value of the header Klatch-Application
         self.get_client = get_client  # a function, because a forked child needs a client of its own
         # The latest Klatch-Proof header that a node has sent to this request. Later calls send it back, to show which
         # session and user the request has read. With that, a node can refuse a login that would undo another request's
@@ -134,7 +137,7 @@ class RemoteSession:
             return
         granted = response.fields()
         self._verify(granted.get("session", {}))
-        self.locks.add(Lock(self.get_client(), self.secret, granted["token"]), holder)
+        self.locks.add(Lock(self.get_client(), self.application, self.secret, granted["token"]), holder)
         self._accept(granted["session"], response)
         self._prefetched = True
 
@@ -274,7 +277,7 @@ class RemoteSession:
         self._accept(json.loads(response.body), response)
 
     def _write(self, route: str, change: dict[str, Any], with_key: bool = True, first_visit: bool = False) -> Response:
-        headers = self._headers() if with_key else {"Klatch-Proof": self.proof}
+        headers = self._headers() if with_key else {"Klatch-Application": self.application, "Klatch-Proof": self.proof}
         prefer = "return=minimal, first-visit" if first_visit else "return=minimal"
         headers |= {"Idempotency-Key": secrets.token_hex(16), "Prefer": prefer}
         logout = change.get("user") == "" or "logoutOthers" in change
@@ -287,6 +290,7 @@ class RemoteSession:
     def _headers(self) -> dict[str, str | None]:
         lock = self.locks.get(self.secret)
         return {
+            "Klatch-Application": self.application,
             "Klatch-Session": self.secret,
             "Klatch-After": lock.version if lock else self.version,
             "Klatch-Proof": self.proof,

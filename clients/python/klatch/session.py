@@ -129,7 +129,7 @@ class BaseSession(abc.ABC):
 
     def logout_others(self) -> None:
         """Rotate the session key, and end the user's other sessions."""
-        self._rotate({"logoutOthers": True} if self.user_name else {})
+        self._rotate({"logoutOthers": True})
 
     @property
     def _would_save(self) -> bool:

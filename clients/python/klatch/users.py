@@ -1,6 +1,6 @@
 """Users' names, and the calls that list and end a user's sessions.
 
-The functions that make those calls expect a name that valid_user has returned.
+The functions that make those calls expect a name that valid_user has returned, and act for the caller's application.
 """
 
 import hashlib
@@ -10,7 +10,6 @@ from datetime import datetime
 from urllib.parse import quote
 from uuid import UUID
 
-from .client import Client
 from .remote import RemoteSession
 
 
@@ -44,9 +43,9 @@ def valid_user(name: str, site: str = "") -> str:
     return name
 
 
-def list_sessions(client: Client, name: str, own: str | None) -> list[UserSession]:
+def list_sessions(caller: RemoteSession, name: str, own: str | None) -> list[UserSession]:
     """Return a user's sessions, oldest first. own is the ID of the calling request's session, if it has one."""
-    response = client.call(f"GET {_path_of(name)}", name, {})
+    response = caller.get_client().call(f"GET {_path_of(name)}", name, {"Klatch-Application": caller.application})
     return [
         UserSession(
             id=listed["id"],
@@ -58,8 +57,9 @@ def list_sessions(client: Client, name: str, own: str | None) -> list[UserSessio
     ]
 
 
-def end_session(client: Client, name: str, listed: UserSession) -> None:
-    client.call(f"DELETE /v1/sessions/{listed.id}?confirm", name, {}, logout=True)
+def end_session(caller: RemoteSession, name: str, listed: UserSession) -> None:
+    headers = {"Klatch-Application": caller.application}
+    caller.get_client().call(f"DELETE /v1/sessions/{listed.id}?confirm", name, headers, logout=True)
 
 
 def revoke(caller: RemoteSession, name: str) -> None:
@@ -69,7 +69,8 @@ def revoke(caller: RemoteSession, name: str) -> None:
     thief's. The calling request is exempt: the nodes recognize it by the Klatch-Proof that is sent here. So Ann can
     stay logged in when she changes her password.
     """
-    caller.get_client().call(f"DELETE {_path_of(name)}", name, {"Klatch-Proof": caller.proof}, logout=True)
+    headers = {"Klatch-Application": caller.application, "Klatch-Proof": caller.proof}
+    caller.get_client().call(f"DELETE {_path_of(name)}", name, headers, logout=True)
     if caller.user == name:
         caller.revoked = True
 

@@ -17,11 +17,11 @@ BINARY = Path(os.environ.get("KLATCH_BINARY") or Path(__file__).parents[3] / "bi
 ADMIN_ADDRESSES = {}  # by the URL of their node
 
 
-def start_node(*flags):
+def start_node(*flags, store="memory:"):
     """Start a node that runs until the tests end, and return its URL."""
     directory = tempfile.TemporaryDirectory()
     listeners = [f"--{name}=127.0.0.1:0" for name in ("http", "admin", "gossip")]
-    command = [BINARY, "serve", "--store=memory:", *listeners, *flags]
+    command = [BINARY, "serve", f"--store={store}", *listeners, *flags]
     process = subprocess.Popen(command, cwd=directory.name, env={}, stderr=subprocess.PIPE, text=True)
     for step in (directory.cleanup, process.wait, process.kill):  # they run in reverse
         atexit.register(step)
@@ -53,7 +53,7 @@ settings.configure(
     DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}},
     MIDDLEWARE=["klatch.django.SessionMiddleware"],
     SESSION_ENGINE="klatch.django",
-    KLATCH={"NODES": [NODE], "LOCK_PATHS": ["/locked"]},
+    KLATCH={"APPLICATION": "test", "NODES": [NODE], "LOCK_PATHS": ["/locked"]},
 )
 django.setup()
 call_command("migrate", verbosity=0)

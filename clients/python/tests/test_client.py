@@ -498,19 +498,6 @@ class ClusterTests(FakeClusterCase):
                 self.round()
         self.assertEqual(log.records[-1].message, f"klatch: node b ({b.address}) is ready")
 
-    def test_ready_nodes_of_two_clusters_are_logged_once(self):
-        a, b, c = map(self.node, ["x-a", "x-b", "y-c"])
-        ready = c.probe
-        c.probe = respond(503, c.member)
-        with self.assertNoLogs("klatch", "ERROR"):
-            self.connect(a, b, c)
-        c.probe = ready
-        with self.assertLogs("klatch", "ERROR") as log:
-            self.round()
-            self.round()
-        self.assertEqual(len(log.output), 1)
-        self.assertRegex(log.output[0], "x-a .* and y-c .* different clusters")
-
     def test_script_ignores_proxies_and_exits_although_a_probe_hangs(self):
         node = self.node("a")
         node.probe = hang
@@ -549,7 +536,7 @@ class RealNodeTests(SimpleTestCase):
             return [thread.name for thread in set(threading.enumerate()) - before]
 
         before = set(threading.enumerate())
-        with self.settings(KLATCH={"NODES": [NODE]}):
+        with self.settings(KLATCH={"APPLICATION": "test", "NODES": [NODE]}):
             SessionMiddleware(load)
             self.assertEqual(names(), [])
             self.client.get("/", steps=[])
@@ -570,6 +557,9 @@ class RealNodeTests(SimpleTestCase):
     def test_wrong_settings_fail_at_startup(self):
         for options, message in (
             ({"NODE": []}, "unknown keys"),
+            ({"APPLICATION": None}, "['APPLICATION'] must name"),
+            *(({"APPLICATION": name}, "1 to 256 bytes") for name in ("", 1, "é" * 129, "a\nb", "\ud800")),
+            ({"USER": None}, "['USER'] must be a function"),
             ({"NODES": NODE}, "list of URLs"),
             ({"NODES": ["127.0.0.1:7070"]}, "http://HOST:PORT"),
             ({"NODES": ["http://user:password@klatch"]}, "http://HOST:PORT"),
@@ -583,13 +573,17 @@ class RealNodeTests(SimpleTestCase):
                 for entry in ("POST /cart/{id}", "/cart/<id>", "/cart/:id", "/cart/[id]", "/(a|b)", "/?a=1", "/a,/b")
             ),
         ):
+            options = {"APPLICATION": "test"} | options
             with self.settings(KLATCH=options), self.assertRaisesMessage(ImproperlyConfigured, message):
                 SessionMiddleware(load)
 
     def test_unusable_token_file_fails_at_startup_unless_there_is_a_token(self):
         for file in ("missing", os.devnull):
             with mock.patch.dict(os.environ, KLATCH_TOKEN_FILE=file):
-                with self.settings(KLATCH={}), self.assertRaisesRegex(ImproperlyConfigured, f"TOKEN_FILE: .*{file}"):
+                with (
+                    self.settings(KLATCH={"APPLICATION": "test"}),
+                    self.assertRaisesRegex(ImproperlyConfigured, f"TOKEN_FILE: .*{file}"),
+                ):
                     SessionMiddleware(load)
-                with self.settings(KLATCH={"TOKEN": TOKEN}):
+                with self.settings(KLATCH={"APPLICATION": "test", "TOKEN": TOKEN}):
                     SessionMiddleware(load)

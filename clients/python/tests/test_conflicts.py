@@ -163,7 +163,9 @@ class SeveralSavesTests(SimpleTestCase):
             browser.submit(get("a"), call("cycle_key"), interfere, put(b=1), last, want=409)
             self.assertEqual(browser.read(), {"a": None})
 
-    @override_settings(KLATCH={"NODES": [NODE]})  # a new client, which has not reached its limit of warnings
+    @override_settings(
+        KLATCH={"APPLICATION": "test", "NODES": [NODE]}
+    )  # a new client, which has not reached its limit of warnings
     def test_conflict_cuts_no_stream(self):
         def body(session):
             session["b"] = session["a"]
@@ -186,7 +188,7 @@ class LoginTests(SimpleTestCase):
 
     def test_no_conflict_keeps_a_logout_out(self):
         ways = [logout, call("flush"), call("clear"), call("pop", "_auth_user_id")]
-        with self.settings(KLATCH={"NODES": [start_node("--session.conflict=strict")]}):
+        with self.settings(KLATCH={"APPLICATION": "test", "NODES": [start_node("--session.conflict=strict")]}):
             for way, before in itertools.product(ways, (load, suppressing(KlatchError, call("save")))):
                 with self.subTest(way=ways.index(way), after_conflict=before is not load):
                     browser = Browser(a=1)

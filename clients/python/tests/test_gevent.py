@@ -40,7 +40,7 @@ from klatch.django import SessionMiddleware, SessionStore
 django.conf.settings.configure(
     SECRET_KEY="only for tests",
     SESSION_ENGINE="klatch.django",
-    KLATCH={"NODES": [sys.argv[1]], "LOCK_PATHS": ["/locked"]},
+    KLATCH={"APPLICATION": "test", "NODES": [sys.argv[1]], "LOCK_PATHS": ["/locked"]},
 )
 
 def create(**data):

@@ -19,7 +19,8 @@ UNCHECKED_SITE = """
 import django, django.conf, django.test
 urlpatterns = []
 django.conf.settings.configure(
-    SECRET_KEY="only for tests", ROOT_URLCONF="__main__", SESSION_ENGINE="klatch.django", KLATCH={"LOCK_PATHS": ["/"]},
+    SECRET_KEY="only for tests", ROOT_URLCONF="__main__", SESSION_ENGINE="klatch.django",
+    KLATCH={"APPLICATION": "test", "LOCK_PATHS": ["/"]},
     MIDDLEWARE=["django.contrib.sessions.middleware.SessionMiddleware"],
 )
 django.setup()
@@ -57,8 +58,8 @@ class LockPathsTests(SimpleTestCase):
         for names, options, want in (
             (["function", "FromDjango"], {}, ["klatch.E001"]),
             (["function", "FromKlatch"], {}, []),
-            (["FromDjango"], {"KLATCH": {}}, ["klatch.W001"]),
-            (["function"], {"KLATCH": {}}, []),
+            (["FromDjango"], {"KLATCH": {"APPLICATION": "test"}}, ["klatch.W001"]),
+            (["function"], {"KLATCH": {"APPLICATION": "test"}}, []),
             (["FromDjango"], {"SESSION_ENGINE": "django.contrib.sessions.backends.db"}, []),
         ):
             with self.subTest(names), self.settings(MIDDLEWARE=[f"{__name__}.{name}" for name in names], **options):
@@ -84,7 +85,7 @@ class LockPathsTests(SimpleTestCase):
         paths = {"LOCK_PATHS": ["POST /", "GET /pay", "/cart"], "NO_LOCK_PATHS": ["/upload", "GET /cart/poll"]}
         locked = ["POST /", "POST /uploads", "GET /pay", "HEAD /pay/1", "PUT /cart", "POST /cart/poll"]
         others = ["GET /", "PUT /pay", "POST /upload/1", "POST /de/upload", "HEAD /cart/poll"]
-        with self.settings(KLATCH={"NODES": [NODE], **paths}):
+        with self.settings(KLATCH={"APPLICATION": "test", "NODES": [NODE], **paths}):
             self.assertEqual([line for line in locked + others if locks(*reversed(line.split()))], locked)
 
     def test_malformed_entry_fails_the_start(self):

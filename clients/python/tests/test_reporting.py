@@ -25,7 +25,9 @@ urlpatterns = [
 @override_settings(ROOT_URLCONF=__name__)
 class ReportingTests(SimpleTestCase):
     def setUp(self):
-        self.enterContext(self.settings(KLATCH={"NODES": [NODE]}))  # a client that has logged nothing
+        self.enterContext(
+            self.settings(KLATCH={"APPLICATION": "test", "NODES": [NODE]})
+        )  # a client that has logged nothing
 
     def test_route_begins_like_a_lock_path(self):
         browser = Browser(a=1)

@@ -353,7 +353,9 @@ class LoginTests(SimpleTestCase):
             here.visit(load, *steps)
             self.assertEqual((here.state()["user"], here.read(), there.read()), ("3", {"a": 1}, {}))
 
-    @override_settings(KLATCH={"NODES": [NODE], "USER": lambda attributes: attributes.get("name")})
+    @override_settings(
+        KLATCH={"APPLICATION": "test", "NODES": [NODE], "USER": lambda attributes: attributes.get("name")}
+    )
     def test_custom_user(self):
         for name in ("a/b é", "..", "/", "é" * 200):
             browser = Browser(a=1)
@@ -363,7 +365,7 @@ class LoginTests(SimpleTestCase):
 
     def test_policies_of_the_node_apply(self):
         node = start_node("--session.conflict=strict", "--session.per-user=1", "--session.over-limit=refuse")
-        with self.settings(KLATCH={"NODES": [node]}):
+        with self.settings(KLATCH={"APPLICATION": "test", "NODES": [node]}):
             browser, second = Browser(a=1), Browser(a=1)
             browser.visit(load, browser.meanwhile(put(a=2)), put(a=3), want=409)
             browser.visit(put(a=4), call("save"), put(a=5))

@@ -17,7 +17,15 @@ from django.core.exceptions import ImproperlyConfigured
 from django.test import SimpleTestCase, override_settings
 from django.utils import timezone
 
-from klatch.django import SessionStore, import_sessions, logout_everywhere, logout_others, logout_session, sessions_of
+from klatch.django import (
+    SessionMiddleware,
+    SessionStore,
+    import_sessions,
+    logout_everywhere,
+    logout_others,
+    logout_session,
+    sessions_of,
+)
 
 from . import ADMIN_ADDRESSES, BINARY, NODE
 from .browser import Browser, load, login, put
@@ -50,7 +58,7 @@ def logged_in():
 
 
 @override_settings(
-    KLATCH={"NODES": [NODE], "SITE": f"{__name__}.site", "LOCK_PATHS": ["/locked"]},
+    KLATCH={"APPLICATION": "test", "NODES": [NODE], "SITE": f"{__name__}.site", "LOCK_PATHS": ["/locked"]},
     CACHES={"default": {"BACKEND": "django.core.cache.backends.locmem.LocMemCache", "KEY_FUNCTION": make_key}},
 )
 class KeyFunctionTests(SimpleTestCase):
@@ -115,10 +123,14 @@ class KeyFunctionTests(SimpleTestCase):
         with self.assertLogs("klatch", "WARNING"):
             import_sessions(CACHE_ENGINE, {})
 
-    def test_check_warns_without_the_setting(self):
-        for options, want in (({}, []), ({"KLATCH": {}}, ["klatch.W002"])):
-            with self.settings(**options):
-                self.assertEqual([error.id for error in checks.run_checks() if "klatch" in error.id], want)
+    def test_start_and_job_fail_without_the_setting_unless_silenced(self):
+        self.assertEqual(checks.run_checks(), [])
+        self.enterContext(self.settings(KLATCH={"APPLICATION": "test", "NODES": [NODE]}))
+        self.assertEqual([error.id for error in checks.run_checks()], ["klatch.E004"])
+        for start in (lambda: SessionMiddleware(load), SessionStore, import_sessions, lambda: logout_everywhere(1)):
+            self.assertRaisesMessage(ImproperlyConfigured, "KLATCH['SITE']", start)
+        with self.settings(SILENCED_SYSTEM_CHECKS=["klatch.E004"]):
+            self.assertEqual(Browser(a=1).read(), {"a": 1})
 
 
 @contextlib.contextmanager

@@ -7,7 +7,7 @@ from urllib.parse import unquote, urlsplit
 
 from django.test import override_settings
 
-from klatch.django.conf import _warn_of_unnamed_user, user_of
+from klatch.django.conf import user_of
 from klatch.web.config import Config
 
 
@@ -58,8 +58,7 @@ class UserTests(unittest.TestCase):
                 self.assertEqual(self.names_for(value), ["", ""])
 
     def test_other_value_is_reported(self):
-        _warn_of_unnamed_user.cache_clear()
         for value in self.vectors["unnamed"]:
-            with self.subTest(value), self.assertLogs("klatch", "WARNING"):
-                self.assertEqual(user_of({"_auth_user_id": value}, ""), "")
+            with self.subTest(value):
+                self.assertRaisesRegex(TypeError, "USER", user_of, {"_auth_user_id": value}, "")
                 self.assertRaisesRegex(TypeError, "USER", self.config.user_of, {"id": value})

@@ -29,7 +29,8 @@ def session_settings(engine):
     match engine:
         case "klatch":
             middleware = "klatch.django.SessionMiddleware"
-            chosen = {"SESSION_ENGINE": "klatch.django", "KLATCH": {"LOCK_PATHS": ["/locked"]}}
+            options = {"APPLICATION": routes.APPLICATION, "LOCK_PATHS": ["/locked"]}
+            chosen = {"SESSION_ENGINE": "klatch.django", "KLATCH": options}
         case "memory":  # the default cache is LocMemCache
             chosen = {"SESSION_ENGINE": "django.contrib.sessions.backends.cache"}
         case "redis":

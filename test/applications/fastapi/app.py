@@ -22,6 +22,7 @@ if routes.SESSIONS == "klatch":
     app.add_middleware(
         SessionMiddleware,
         secret_key=routes.SECRET_KEY,
+        application=routes.APPLICATION,
         user="_user_id",
         lock_paths=["/locked"],
         exempt_paths=["/readyz", "/style.css"],

@@ -18,6 +18,7 @@ app.secret_key = routes.SECRET_KEY
 if routes.SESSIONS == "klatch":
     from klatch.flask import Klatch, lock, rotate
 
+    app.config["KLATCH_APPLICATION"] = routes.APPLICATION
     app.config["KLATCH_LOCK_PATHS"] = ["/locked"]
     Klatch(app)
 elif routes.SESSIONS == "cookie":

@@ -8,6 +8,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from urllib.request import ProxyHandler, build_opener
 
+APPLICATION = os.environ.get("APPLICATION") or "default"  # the name that keeps the sessions of a release without names
 SESSIONS = os.environ.get("SESSIONS") or "klatch"
 CACHES = [name for name in os.environ.get("CACHES", "").split(",") if name]
 SECRET_KEY = "only for tests"

@@ -57,7 +57,8 @@ class SessionMiddleware:
 
     The arguments up to `partitioned` are those of Starlette's SessionMiddleware, and the package's README describes the
     others. `user` says where the session has the user's ID. It has no default, because klatch rotates the session's ID
-    only at logins that it can see, and a wrong guess would allow session fixation. A wrong argument raises ValueError.
+    only at logins that it can see, and a wrong guess would allow session fixation. `application` is required
+    too, except with `in_memory`. A wrong argument raises ValueError.
     """
 
     def __init__(
@@ -73,6 +74,7 @@ class SessionMiddleware:
         partitioned: bool = False,
         *,
         user: UserSetting,
+        application: str | None = None,
         nodes: Sequence[str] | None = None,
         token: str | None = None,
         ca: str | None = None,
@@ -89,6 +91,7 @@ class SessionMiddleware:
         if max_age is not None and not (isinstance(max_age, int) and max_age > 0):
             raise ValueError("max_age must be a positive number of seconds, or None")
         options = {
+            "APPLICATION": application,
             "USER": user,
             "NODES": nodes,
             "TOKEN": token,

@@ -10,9 +10,10 @@ from django.core.signals import request_started
 from django.dispatch import receiver
 from django.utils.module_loading import import_string
 
+from ..options import application_of
 from .cache import KlatchCache
 from .middleware import SessionMiddleware
-from .schemas import MISSING_SITE, uses_django_tenants
+from .schemas import missing_site
 from .store import uses_klatch
 
 
@@ -33,20 +34,16 @@ def check_middleware(**kwargs: Any) -> list[checks.CheckMessage]:
 
 
 @checks.register()
-def check_sites(**kwargs: Any) -> list[checks.CheckMessage]:
-    """Report a project with many sites that lacks KLATCH["SITE"].
-
-    Django's own engines can keep each site's sessions apart, by database schema or by cache key. Without
-    KLATCH["SITE"], klatch cannot, so all sites would share their sessions.
-    """
-    if not uses_klatch() or getattr(settings, "KLATCH", {}).get("SITE"):
+def check_separation(**kwargs: Any) -> list[checks.CheckMessage]:
+    """Report a project whose sessions would not be separate from those of another application or site."""
+    if not uses_klatch():
         return []
-    if uses_django_tenants():
-        return [MISSING_SITE]
-    if settings.CACHES.get(settings.SESSION_CACHE_ALIAS, {}).get("KEY_FUNCTION"):
-        text = "If the cache's KEY_FUNCTION separates sites, they still share their sessions and users in klatch."
-        return [checks.Warning(text, MISSING_SITE.hint, id="klatch.W002")]
-    return []
+    messages = [problem] if (problem := missing_site()) else []
+    try:
+        application_of(getattr(settings, "KLATCH", {}), "KLATCH['{}']".format)
+    except ValueError as error:
+        messages.append(checks.Error(str(error), id="klatch.E003"))
+    return messages
 
 
 @checks.register()
@@ -87,6 +84,6 @@ def _check_at_first_request(**kwargs: Any) -> None:
     before this module has been imported and has registered its own.
     """
     if request_started.disconnect(_check_at_first_request):
-        for message in check_middleware() + check_sites() + check_caches():
+        for message in check_middleware() + check_caches():
             if not message.is_silenced():
                 logging.getLogger("klatch").log(message.level, "%s %s", message.msg, message.hint)

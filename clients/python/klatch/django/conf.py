@@ -1,10 +1,10 @@
 """The KLATCH setting, and the client of this process."""
 
 import functools
-import logging
 from typing import Any
 from uuid import UUID
 
+from django.apps import apps
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from django.core.signals import request_started, setting_changed
@@ -13,10 +13,10 @@ from django.utils.module_loading import import_string
 from django.views.decorators.debug import sensitive_variables
 
 from ..client import Client, Response
-from ..options import new_client, parse_options, settings_of
+from ..options import application_of, new_client, parse_options, settings_of
 from ..process import ProcessClients
 from ..users import is_user_id, valid_user
-from .schemas import MISSING_SITE, uses_django_tenants
+from .schemas import MISSING_SITE, missing_site, uses_django_tenants
 
 
 @functools.cache
@@ -30,9 +30,36 @@ def get_options() -> dict[str, Any]:
     for name in ("USER", "SITE"):
         if isinstance(options[name], str):
             options[name] = import_string(options[name])
+    if not callable(options["USER"]):
+        raise ImproperlyConfigured("KLATCH['USER'] must be a function, or its dotted path")
     if options["SITE"] is not None and not callable(options["SITE"]):
         raise ImproperlyConfigured("KLATCH['SITE'] must be a function, or its dotted path")
     return options
+
+
+@functools.cache
+def get_application() -> str:
+    """Return the value of the header Klatch-Application.
+
+    Raise ImproperlyConfigured if the settings would not keep the sessions apart from those of another application or
+    site. That repeats the system checks, because Gunicorn runs none. The cache needs neither setting.
+    """
+    options = get_options()
+    if (problem := missing_site()) and not problem.is_silenced():
+        raise ImproperlyConfigured(str(problem))
+    try:
+        return application_of(options, "KLATCH['{}']".format)
+    except ValueError as error:
+        raise ImproperlyConfigured(str(error)) from error
+
+
+def require_users() -> None:
+    """Raise ImproperlyConfigured if no session can have a user, because a logout by user would then end nothing."""
+    if "USER" not in getattr(settings, "KLATCH", {}) and not apps.is_installed("django.contrib.auth"):
+        raise ImproperlyConfigured(
+            "klatch cannot list or end a user's sessions without django.contrib.auth. Set KLATCH['USER'] to a function "
+            "that finds the user's ID in the session, also in jobs."
+        )
 
 
 def current_site() -> str:
@@ -53,22 +80,18 @@ def current_site() -> str:
 
 
 def user_of(data: dict[str, Any], site: str) -> str:
-    """Return the API's name for the user who is logged in to a session, or an empty string."""
+    """Return the API's name for the user who is logged in to a session, or an empty string.
+
+    Raise TypeError if KLATCH["USER"] returns something that is no ID. No logout by user could end such a session.
+    """
     user = get_options()["USER"](data)
     if is_user_id(user):
         return valid_user(str(user), site)
     if user:
-        _warn_of_unnamed_user(type(user).__name__)
+        raise TypeError(
+            f"KLATCH['USER'] must return a user's ID as a str, an int or a UUID, and not a {type(user).__name__}."
+        )
     return ""
-
-
-@functools.cache
-def _warn_of_unnamed_user(type_name: str) -> None:
-    logging.getLogger("klatch").warning(
-        "A session's user is a %s, not a str, an int or a UUID, so such sessions cannot be listed or logged out by "
-        "user. The setting KLATCH['USER'] can be a function that finds the user's ID in the session.",
-        type_name,
-    )
 
 
 class RedactedClient(Client):
@@ -119,6 +142,7 @@ def _start(**kwargs: Any) -> None:
 
 @receiver(setting_changed)
 def _reset(setting: str, **kwargs: Any) -> None:
+    get_application.cache_clear()
     if setting == "KLATCH":
         get_options.cache_clear()
         _clients.reset()

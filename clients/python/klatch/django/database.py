@@ -14,7 +14,7 @@ from django.utils import timezone
 
 from ..importing import ImportResult, import_all
 from .codec import Codec
-from .conf import current_site, get_client, user_of
+from .conf import current_site, get_application, get_client, user_of
 from .schemas import refuse_shared_table, uses_django_tenants
 from .store import idle_until
 
@@ -45,6 +45,7 @@ def import_sessions(
     Raise KlatchError if klatch is unavailable. An import overwrites nothing, so it can be repeated, but only until the
     application uses klatch: after that, it would bring back the sessions of users who have logged out.
     """
+    application = get_application()
     get_client()  # report wrong settings even if there is nothing to import
     site = current_site()  # ask now, because no site is selected in the threads that do the import
     store = import_module(engine).SessionStore
@@ -64,7 +65,7 @@ def import_sessions(
 
     codec = Codec(store().serializer)
     changes = ((old.key, _change_for(old, codec, site)) for old in sessions)
-    return import_all(get_client, changes, total, progress, "KLATCH['USER']", site)
+    return import_all(get_client, application, changes, total, progress, "KLATCH['USER']", site)
 
 
 def live_rows(store: type) -> QuerySet:

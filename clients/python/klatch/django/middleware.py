@@ -23,7 +23,7 @@ from django.views import debug, defaults
 from ..block import uninterrupted
 from ..client import KlatchError
 from ..locks import REQUEST
-from .conf import get_client, get_options
+from .conf import get_application, get_client, get_options
 from .request import current_request, is_on_locked_path, locks_of, origin_of
 from .store import SessionStore, UnlockedBlock, check_django
 
@@ -99,6 +99,7 @@ class SessionMiddleware(middleware.SessionMiddleware):
         get_options()  # report wrong settings at startup
         if issubclass(self.SessionStore, SessionStore):
             check_django()
+            get_application()
             get_client()
 
     def __init_subclass__(cls, **kwargs: Any) -> None:

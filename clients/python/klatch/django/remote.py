@@ -6,14 +6,14 @@ from ..errors import KlatchError
 from ..locks import Locks
 from ..remote import RemoteSession
 from ..snapshot import Fields
-from .conf import current_site, get_client
+from .conf import current_site, get_application, get_client
 
 
 class SiteSession(RemoteSession):
     """A RemoteSession that belongs to the current site, and uses the cluster in settings.KLATCH."""
 
     def __init__(self, key: str | None, locks: Locks | None = None, site: str | None = None) -> None:
-        super().__init__(get_client, key, locks)
+        super().__init__(get_client, get_application(), key, locks)
         self._site = site
 
     @property

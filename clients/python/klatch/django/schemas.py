@@ -1,4 +1,4 @@
-"""Safeguards for django-tenants, which gives each customer a schema in PostgreSQL."""
+"""Safeguards for projects that serve many sites, as with django-tenants, which gives each a schema in PostgreSQL."""
 
 from django.conf import settings
 from django.core import checks
@@ -11,6 +11,26 @@ MISSING_SITE = checks.Error(
     "Set KLATCH['SITE'] to a function that returns the current site's ID. That ends the existing sessions.",
     id="klatch.E002",
 )
+_MISSING_SITE_OF_CACHE = checks.Error(
+    "If a cache's KEY_FUNCTION separates sites, they would still share their sessions and users in klatch.",
+    f"{MISSING_SITE.hint} If there is only one site, add klatch.E004 to SILENCED_SYSTEM_CHECKS.",
+    id="klatch.E004",
+)
+
+
+def missing_site() -> checks.Error | None:
+    """Return an error if the project seems to have many sites, but lacks KLATCH["SITE"].
+
+    Django's own engines can keep each site's sessions apart, by database schema or by cache key. klatch sees neither.
+    Every cache counts, because SESSION_CACHE_ALIAS may have been removed along with the old engine.
+    """
+    if getattr(settings, "KLATCH", {}).get("SITE"):
+        return None
+    if uses_django_tenants():
+        return MISSING_SITE
+    if any(cache.get("KEY_FUNCTION") for cache in settings.CACHES.values()):
+        return _MISSING_SITE_OF_CACHE
+    return None
 
 
 def uses_django_tenants() -> bool:

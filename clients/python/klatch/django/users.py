@@ -11,10 +11,11 @@ from django.conf import settings
 from django.contrib.sessions.backends.base import SessionBase
 from django.http import HttpRequest
 
-from ..remote import RemoteSession, id_of, secret_of
-from ..users import UserSession, end_session, list_sessions, revoke, valid_user
-from .conf import current_site, get_client, user_of
+from ..remote import id_of, secret_of
+from ..users import UserSession, end_session, is_user_id, list_sessions, revoke, valid_user
+from .conf import current_site, require_users, user_of
 from .database import live_rows
+from .remote import SiteSession
 from .request import current_request
 from .store import SessionStore, uses_klatch
 
@@ -26,7 +27,7 @@ def sessions_of(user: object) -> list[UserSession]:
     own = key and _id_of(key)
     if not uses_klatch():
         return [UserSession(session_id, session_id == own) for session_id in _in_database(name)]
-    return list_sessions(get_client(), name, own)
+    return list_sessions(SiteSession(None), name, own)
 
 
 def logout_session(user: object, session_id: str) -> bool:
@@ -41,7 +42,7 @@ def logout_session(user: object, session_id: str) -> bool:
     if listed.current:
         _current_session().flush()
     elif uses_klatch():
-        end_session(get_client(), name, listed)
+        end_session(SiteSession(None), name, listed)
     else:
         _in_database(name)[listed.id].delete()
     return True
@@ -58,27 +59,34 @@ def logout_everywhere(user: object) -> None:
         for session in _in_database(name).values():
             session.delete()
         return
-    caller = getattr(_current_session(), "remote", None) or RemoteSession(get_client, None)
+    caller = getattr(_current_session(), "remote", None) or SiteSession(None)
     revoke(caller, name)
 
 
 def logout_others(request: HttpRequest) -> None:
-    """End the other sessions of the request's user, and give the request's own session a new key."""
-    if isinstance(request.session, SessionStore):
+    """End the other sessions of the request's user, and give the request's own session a new key.
+
+    Raise RuntimeError if the session has no user.
+    """
+    is_klatch = isinstance(request.session, SessionStore)
+    name = request.session.user_name if is_klatch else user_of(dict(request.session.items()), current_site())
+    if not name:
+        raise RuntimeError("The session has no user: check the login, and the setting KLATCH['USER'].")
+    if is_klatch:
         request.session.logout_others()
         return
-    if name := user_of(dict(request.session.items()), current_site()):
-        for session in _in_database(name).values():
-            session.delete()
+    for session in _in_database(name).values():
+        session.delete()
     request.session.cycle_key()
 
 
 def _name_of(user: object) -> str:
+    require_users()
     value = getattr(user, "pk", user)
-    if value is None or value == "":
-        raise ValueError(f"{user!r} is not a user: pass a saved user, its primary key, or its name in klatch")
-    if hasattr(user, "_meta"):
+    if hasattr(user, "_meta") and value is not None:
         value = user._meta.pk.value_to_string(user)  # as login() does
+    if not is_user_id(value):
+        raise ValueError(f"{user!r} is not a user: pass a saved user, its primary key, or its name in klatch")
     return valid_user(str(value), current_site())
 
 

@@ -1,7 +1,6 @@
 """The extension, and its hooks into a request."""
 
 import functools
-import logging
 from collections.abc import Iterable
 from http import HTTPStatus
 from typing import Any
@@ -26,8 +25,6 @@ _STATE = "klatch.session"
 # the view's success, such as the Location of a redirect.
 _KEPT_HEADERS = ("access-control-", "content-security-policy", "strict-transport-security", "vary", "x-frame-options")
 
-logger = logging.getLogger("klatch")
-
 
 class Klatch:
     """Keeps flask.session in klatch. One instance can serve several applications."""
@@ -39,12 +36,12 @@ class Klatch:
     def init_app(self, app: Flask) -> None:
         """Replace the session interface. Raise ValueError if a KLATCH_* setting of app.config is wrong.
 
-        The settings are read again on first use, so the application may also set them after this call.
+        Only KLATCH_APPLICATION must be set before this call, because the settings are read again on first use.
         """
         _read_config(app)
         if "klatch" not in app.extensions:
             app.wsgi_app = _Unlocking(app.wsgi_app)
-        app.extensions["klatch"] = functools.cache(lambda: _read_config(app))
+        app.extensions["klatch"] = functools.cache(lambda: _read_complete_config(app))
         app.session_interface = SessionInterface()
         app.register_error_handler(KlatchError, _error_page)
         flask.request_started.connect(_start_request, app)
@@ -136,6 +133,16 @@ def _read_config(app: Flask) -> Config:
     return Config({"USER": USER_KEY} | given, lambda key: _PREFIX + key)
 
 
+def _read_complete_config(app: Flask) -> Config:
+    """Read the settings on first use. init_app is too early to look for Flask-Login, which may be set up after it."""
+    if not hasattr(app, "login_manager") and "KLATCH_USER" not in app.config:
+        raise ValueError(
+            "Without Flask-Login, klatch cannot see who is logged in, so a cookie that an attacker has planted would "
+            "be logged in too. Set KLATCH_USER to the session's key that has the user's ID, or to None if none has."
+        )
+    return _read_config(app)
+
+
 def codec_of(app: Flask) -> Codec:
     fallbacks = app.config.get("SECRET_KEY_FALLBACKS") or ()
     return Codec([app.secret_key, *fallbacks], app.session_interface.serializer)
@@ -148,8 +155,6 @@ def _start_request(app: Flask, **_: Any) -> None:
             f"{type(app.session_interface).__name__} has replaced klatch's session interface. "
             "Remove Flask-Session, and derive your own interface from klatch.flask.SessionInterface."
         )
-    if not hasattr(app, "login_manager") and "KLATCH_USER" not in app.config:
-        _warn_of_fixation()
     request = flask.request._get_current_object()  # public, despite its name
     state = request.environ.get(_STATE)
     if not state:
@@ -209,11 +214,3 @@ def _error_page(error: KlatchError) -> Response:
     response.status_code = error.status
     response.headers.update(error_headers(error))
     return response
-
-
-@functools.cache
-def _warn_of_fixation() -> None:
-    logger.warning(
-        "klatch cannot see logins without Flask-Login, so a planted cookie could get logged in (session fixation). "
-        "Set KLATCH_USER to the key that has the user's ID. Or set it to None, and call rotate() at each login."
-    )

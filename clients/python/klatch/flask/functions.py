@@ -92,7 +92,8 @@ def import_sessions(
     if any(expiry.utcoffset() is None for expiry in expiries.values()):
         raise ValueError("Each expiry needs a time zone. Flask-Session stores UTC, so use expiry.replace(tzinfo=UTC).")
     config = _caller().config
-    return import_all(config.get_client, _read_all(source, expiries), len(expiries), progress, config.user_setting)
+    old_sessions = _read_all(source, expiries)
+    return import_all(config.get_client, config.application, old_sessions, len(expiries), progress, config.user_setting)
 
 
 def _read_all(
@@ -138,7 +139,7 @@ def _id_of(user: LoginUser | User) -> User:
     if not hasattr(user, "get_id"):
         return user
     name = config_of(current_app).user_of({USER_KEY: user.get_id()})
-    if not name:
+    if not name and config_of(current_app).knows_users:
         raise ValueError(
             "klatch has no name for this user, who is anonymous, or whose get_id() is not what KLATCH_USER looks for. "
             "Pass the ID that KLATCH_USER finds in the session."

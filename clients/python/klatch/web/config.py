@@ -5,7 +5,7 @@ from typing import Any
 from uuid import UUID
 
 from ..client import Client
-from ..options import Options, parse_options, settings_of
+from ..options import Options, application_of, parse_options, settings_of
 from ..process import clients_for
 from ..users import is_user_id, valid_user
 from .memory import MemoryClient
@@ -34,11 +34,17 @@ class Config:
         if not isinstance(options["IN_MEMORY"], bool):
             raise ValueError(f"{label('IN_MEMORY')} must be True or False")
         if options["IN_MEMORY"]:
+            self.application = ""
             client = MemoryClient(settings_of(options))
             self.get_client = lambda: client
         else:
+            self.application = application_of(options, label)
             self.get_client = clients_for(settings_of(options)).get
         self.get_client()  # report a wrong URL or CA at startup
+
+    @property
+    def knows_users(self) -> bool:
+        return self._user is not None
 
     def is_locked(self, method: str, path: str) -> bool:
         return self._lock_paths.match(method, path) and not self._no_lock_paths.match(method, path)
@@ -58,8 +64,14 @@ class Config:
     def name_of(self, user: User) -> str:
         """Return the API's name for a user's ID, which must be a non-empty str, an int or a UUID.
 
-        Raise TypeError for any other object, because its str() may change, or be the same for all users.
+        Raise TypeError for any other object, because its str() may change, or be the same for all users. Raise
+        RuntimeError if no session has a user, because a logout by user would then succeed and end nothing.
         """
+        if not self.knows_users:
+            raise RuntimeError(
+                f"klatch cannot list or end a user's sessions, because the setting {self.user_setting} is None. "
+                "Set it to the session's key that has the user's ID, also in jobs."
+            )
         if not is_user_id(user):
             raise TypeError(
                 f"klatch needs a user's ID as a non-empty str, an int or a UUID, but has got {type(user).__name__}. "

@@ -43,7 +43,7 @@ class WebSession(BaseSession):
 
     def __init__(self, config: Config, codec: Codec, cookie_name: str, cookies: Mapping[str, str]) -> None:
         self.session_key = cookies.get(cookie_name) or None
-        super().__init__(RemoteSession(config.get_client, self.session_key))
+        super().__init__(RemoteSession(config.get_client, config.application, self.session_key))
         self.config = config
         self.in_request = True
         self.is_websocket = False
@@ -152,7 +152,7 @@ class WebSession(BaseSession):
 
     def sessions_of(self, user: User) -> list[UserSession]:
         own = self.session_key and id_of(self.remote.secret)
-        return list_sessions(self.config.get_client(), self.config.name_of(user), own)
+        return list_sessions(self.remote, self.config.name_of(user), own)
 
     def logout_session(self, user: User, session_id: str) -> bool:
         listed = next((session for session in self.sessions_of(user) if session.id == session_id), None)
@@ -161,7 +161,7 @@ class WebSession(BaseSession):
         if listed.current:
             self._log_out()
         else:
-            end_session(self.config.get_client(), self.config.name_of(user), listed)
+            end_session(self.remote, self.config.name_of(user), listed)
         return True
 
     def logout_everywhere(self, user: User) -> None:
@@ -393,7 +393,7 @@ class WebSession(BaseSession):
         # None means that the session was saved with another secret key, perhaps by another application. In that case,
         # forget the session key from the cookie, so that this request neither changes nor deletes that session.
         if data is None:
-            self.remote = RemoteSession(self.config.get_client, None, self.remote.locks)
+            self.remote = RemoteSession(self.config.get_client, self.config.application, None, self.remote.locks)
         return data
 
     def _interrupted(self, reason: str, warning: str = "") -> KlatchError:

@@ -437,7 +437,7 @@ class CacheTests(Base):
         self.assertRaisesRegex(RuntimeError, "init_app", first.get, 1, never)
         app = flask.Flask(__name__)
         caches.init_app(app)
-        app.config.update(SECRET_KEY="secret", KLATCH_NODES=[NODE], KLATCH_USER=None)
+        app.config.update(SECRET_KEY="secret", KLATCH_APPLICATION="test", KLATCH_NODES=[NODE], KLATCH_USER=None)
         klatch.flask.Klatch(app)
         app.get("/")(lambda: [cache.get(key, str) for cache in (first, second) for key in (1, 2)])
         app.test_client().get("/")

@@ -165,15 +165,15 @@ class TenantTests(unittest.TestCase):
 
     def test_check_and_import_fail_without_the_setting(self):
         call_command("check", stdout=io.StringIO())
-        with override_settings(KLATCH={}):
+        with override_settings(KLATCH={"APPLICATION": "test"}):
             self.assertRaisesRegex(SystemCheckError, "klatch.E002", call_command, "check")
             self.assertRaisesRegex(ImproperlyConfigured, "SITE", klatch.django.import_sessions)
 
     def test_server_and_worker_fail_without_the_setting_unless_silenced(self):
         for start in (get_wsgi_application, lambda: klatch.django.SessionStore().create()):
-            with override_settings(KLATCH={}):
+            with override_settings(KLATCH={"APPLICATION": "test"}):
                 self.assertRaisesRegex(ImproperlyConfigured, "klatch.E002", start)
-            with override_settings(KLATCH={}, SILENCED_SYSTEM_CHECKS=["klatch.E002"]):
+            with override_settings(KLATCH={"APPLICATION": "test"}, SILENCED_SYSTEM_CHECKS=["klatch.E002"]):
                 start()
 
 

@@ -31,7 +31,7 @@ class FlaskSite:
     def __init__(self, extension=klatch.flask.Klatch, secret_key="test", max_age=86400, config=(), **options):
         self.app = app = flask.Flask(__name__)
         app.logger.disabled = True
-        options = {"nodes": [NODE], "user": "user", "lock_paths": ["/locked"]} | options
+        options = {"application": "test", "nodes": [NODE], "user": "user", "lock_paths": ["/locked"]} | options
         app.config.update({f"KLATCH_{name.upper()}": value for name, value in options.items()})
         app.config.update(config, SECRET_KEY=secret_key, PERMANENT_SESSION_LIFETIME=max_age)
         flask_login.LoginManager(app).user_loader(lambda name: None)
@@ -65,7 +65,7 @@ class ASGISite:
     def __init__(self, middleware=klatch.asgi.SessionMiddleware, secret_key="test", max_age=86400, **options):
         self.app = app = fastapi.FastAPI()
         if middleware is klatch.asgi.SessionMiddleware:
-            options = {"nodes": [NODE], "user": "user", "lock_paths": ["/locked"]} | options
+            options = {"application": "test", "nodes": [NODE], "user": "user", "lock_paths": ["/locked"]} | options
         app.add_middleware(middleware, secret_key=secret_key, max_age=max_age, **options)
 
         @app.api_route("/page", methods=["GET", "POST"])

@@ -141,7 +141,11 @@ class MiddlewareTests(TestCase):
         async def app(*_):
             self.assertTrue(is_locked(self.browser.cookies["session"]))
 
-        self.call(SessionMiddleware(app, "test", user=None, nodes=[NODE], lock_paths=["POST /"]), "post", "/")
+        self.call(
+            SessionMiddleware(app, "test", application="test", user=None, nodes=[NODE], lock_paths=["POST /"]),
+            "post",
+            "/",
+        )
 
     def test_forked_child_serves_requests(self):
         self.browser.visit(increment)

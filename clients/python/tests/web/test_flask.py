@@ -124,7 +124,7 @@ class ExtensionTests(TestCase):
 
     def test_only_responses_that_may_use_the_session_vary(self):
         app = flask.Flask(__name__)
-        app.config.update(SECRET_KEY="test", KLATCH_IN_MEMORY=True)
+        app.config.update(SECRET_KEY="test", KLATCH_IN_MEMORY=True, KLATCH_USER=None)
         Klatch(app)
         app.add_url_rule("/text", "text", lambda: "text")
         app.add_url_rule("/file", "file", lambda: flask.send_file(io.BytesIO(), "text/plain"))

@@ -16,7 +16,7 @@ settings.configure(
     ROOT_URLCONF=__name__,
     MIDDLEWARE=["klatch.django.SessionMiddleware"],
     SESSION_ENGINE="django.contrib.sessions.backends.cache" if FAULT == "overridden" else "klatch.django",
-    KLATCH={} if FAULT == "unknown-user" else {"USER": lambda attributes: attributes.get("account")},
+    KLATCH={"APPLICATION": "shop"} | ({} if FAULT == "unknown-user" else {"USER": lambda data: data.get("account")}),
 )
 
 

@@ -14,7 +14,8 @@ app = FastAPI()
 if FAULT == "overridden":
     app.add_middleware(sessions.SessionMiddleware, secret_key="secret")
 else:
-    app.add_middleware(SessionMiddleware, secret_key="secret", user="user" if FAULT == "unknown-user" else "account")
+    user = "user" if FAULT == "unknown-user" else "account"
+    app.add_middleware(SessionMiddleware, secret_key="secret", application="shop", user=user)
 
 
 @app.get("/login")

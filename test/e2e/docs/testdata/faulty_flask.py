@@ -12,6 +12,7 @@ logins = {}
 
 app = Flask(__name__)
 app.secret_key = "secret"
+app.config["KLATCH_APPLICATION"] = "shop"
 if FAULT == "unknown-user":
     app.config["KLATCH_USER"] = "account"
 app.config["KLATCH_IN_MEMORY"] = FAULT == "overridden"
