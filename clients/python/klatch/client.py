@@ -12,6 +12,7 @@ from .connection import Response
 from .errors import KlatchError, SessionGone
 from .renewals import Renewals
 from .tracing import trace_headers
+from .watcher import Watcher
 
 __all__ = ["Client", "KlatchError", "Response", "SessionGone", "to_json"]
 
@@ -33,6 +34,7 @@ class Client:
     def __init__(self, settings: Settings) -> None:
         self.cluster = Cluster(settings)
         self.renewals = Renewals()
+        self.watcher = Watcher(self)
         self._timeout = settings.timeout
         self._lock = threading.Lock()
         self._counters = {"calls": 0, "retries": 0, "failures": 0}

@@ -79,6 +79,12 @@ class Cluster:
         return any(address.ready for address in self.addresses)
 
     @property
+    def is_failing(self) -> bool:
+        """Whether every address has failed its last probe."""
+        addresses = self.addresses
+        return bool(addresses) and all(address.state in ("not-ready", "unreachable") for address in addresses)
+
+    @property
     def mismatch(self) -> str:
         """Why all calls must fail, if the configured nodes keep naming different clusters, or else an empty string."""
         return self._mismatch.problem(time.monotonic())

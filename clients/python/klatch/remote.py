@@ -42,6 +42,7 @@ class RemoteSession:
     # In Django, the name that KLATCH["SITE"] returns. It is hashed into the secret, so that sites share no sessions.
     site = ""
     passive = True  # if True, only a save resets the session's idle timeout, and a read or a lock does not
+    optional = False  # if True, a read or a lock tries each address only once
     lock_wait = LOCK_WAIT  # seconds for which a call waits if another request holds the session's lock
 
     def __init__(
@@ -63,6 +64,8 @@ class RemoteSession:
         self.state: dict[str, Any] | None = None
         self.body = b""  # the response that state was parsed from
         self.replaced = False  # another request has rotated the session key, which is now in its grace period
+        # The key had been replaced before this request first read it. The request sees at most the old CSRF tokens.
+        self.is_late = False
         self.issued = False  # this request has created the session, or has rotated its key
         self.revoked = False  # this request has ended all sessions of the user
         self._secret: str | None = None
@@ -99,11 +102,12 @@ class RemoteSession:
     def read(self) -> None:
         """Fetch the session into self.state.
 
-        Make no call if lock() or prefetch() has just fetched it, or if lock() has found it ended or its key replaced.
+        Make no call if lock() or prefetch() has just fetched it, or if lock() has found it ended.
         """
         if self._hidden or (self._prefetched and self.is_latest):
             self._prefetched = False
             return
+        had_session = bool(self.state) and not self.is_late
         try:
             response = self._call("GET /v1/session" + self._query)
         except SessionGone as error:
@@ -113,6 +117,7 @@ class RemoteSession:
             state = response.fields()
             self._verify(state)
             self._accept(state, response)
+        self.is_late = self.replaced and not had_session
 
     def lock(self, holder: object) -> None:
         """Take the session's lock for holder, a locked block or REQUEST. The next read() gives the latest state.
@@ -128,12 +133,11 @@ class RemoteSession:
             has_ended = isinstance(error, SessionGone) or error.code == "session-replaced"
             if self.state or not has_ended:
                 raise
-            # Make read() report no session. For ten seconds after a rotation, the old key can still read, but cannot
-            # lock. If read() showed that session, a locked path would run without the lock: a visitor could rotate his
-            # key, and then spend the old key's credit again and again.
+            if error.code == "session-replaced":
+                return  # leave the rest to read(), which finds the CSRF tokens that a double-clicked login needs
             self._hidden = True
             self.state = {}
-            self.replaced = error.code == "session-replaced" or error.replaced
+            self.replaced = self.is_late = error.replaced
             return
         granted = response.fields()
         self._verify(granted.get("session", {}))
@@ -240,6 +244,10 @@ class RemoteSession:
             lock.release()
         return self.state
 
+    def remember(self, body: dict[str, Any]) -> None:
+        """Link the session to a remember token. With "idle" in the body, create that token first."""
+        self._call("PUT /v1/session/remember", body)
+
     def delete(self) -> str:
         """End the session and its lock.
 
@@ -285,7 +293,8 @@ class RemoteSession:
         return self.get_client().call(route, secret, headers, change, wait=self.lock_wait, logout=logout)
 
     def _call(self, route: str, body: object = None, logout: bool = False) -> Response:
-        return self.get_client().call(route, self.secret, self._headers(), body, wait=self.lock_wait, logout=logout)
+        options = {"wait": self.lock_wait, "logout": logout, "optional": self.optional}
+        return self.get_client().call(route, self.secret, self._headers(), body, **options)
 
     def _headers(self) -> dict[str, str | None]:
         lock = self.locks.get(self.secret)

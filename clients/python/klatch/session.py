@@ -187,7 +187,7 @@ class BaseSession(abc.ABC):
 
     def _create(self, key: str, first_visit: bool = False, ending: object = None) -> None:
         user = self._user_for_new_key()
-        request = self._origin() | ({"status": self.status} if ending is REQUEST else {})
+        request = self._common_fields() | ({"status": self.status} if ending is REQUEST else {})
         with self._calling(), self._obeying_outcome(ending):
             send = functools.partial(self.remote.create, key, first_visit=first_visit, request=request)
             self._write_new(send, {"user": user} if user else {})
@@ -199,6 +199,13 @@ class BaseSession(abc.ABC):
         with self._calling(), self._obeying_outcome(ending):
             self._write(functools.partial(self.remote.save, ending=ending), options, status)
 
+    def _rotate_for_login(self, *csrf_keys: str) -> None:
+        """Rotate the session key for a login that the framework's own store would have saved under the old one.
+
+        The second POST of a double click then has the old key. The node still shows it the guest's CSRF token.
+        """
+        self._rotate({"automatic": True, "csrf": [SIGNATURE, *csrf_keys]})
+
     def _rotate(self, options: Fields) -> None:
         self._ensure_loaded()
         user = self._user_for_new_key()
@@ -206,12 +213,13 @@ class BaseSession(abc.ABC):
             options = options | {"user": user}
         before = self.remote.state
         keeps_values = before and self.remote.user in ("", user)
+        was_late = self.remote.is_late
         if not keeps_values:
             self._accesses.cleared = True
         with self._calling(), self._obeying_outcome():
             send = functools.partial(self.remote.rotate, self._new_key())
             self._write(send, options, self.status, sign=True)
-        if keeps_values and before["created"] != self.remote.state["created"]:
+        if keeps_values and not was_late and before["created"] != self.remote.state["created"]:
             # The session expired during this request, so the node has started an empty one. Save all data again.
             self._accesses.cleared = True
             self._update()
@@ -220,9 +228,9 @@ class BaseSession(abc.ABC):
     def _user_for_new_key(self) -> str:
         """Return the user to bind a new session key to, or raise if this request must not get a new key."""
         user = self.user_name
-        # After a rotation, the old key can still read the session for ten seconds. The node takes a new key with a user
-        # for a login, and allows it. So without this check, a thief with the old key could get a lasting session from
-        # any page that rotates. Only a request that has itself assigned the user counts as a login here.
+        # A request that has read the session before a rotation can go on with the old key for ten seconds. The node
+        # takes a new key with a user for a login, and allows it. So without this check, a thief's request could get a
+        # lasting session from any page that rotates. Only one that has itself assigned the user counts as a login here.
         if user and self.remote.replaced and not self._has_written_user():
             raise self._interrupted("The session's key has been replaced, so only a login can get a new one.")
         return user
@@ -352,6 +360,8 @@ class BaseSession(abc.ABC):
                 self.remote.replaced = False
                 self._record_deletion()
                 self._discard_data()
+            elif error.outcome == "dropped" and self.remote.is_late and self.in_request:
+                pass  # remote.replaced keeps the response from setting cookies, unless the request goes on to log in
             elif error.outcome == "dropped" and ending is REQUEST and not self._logs_in():
                 self.lost_race = True
             else:
@@ -401,7 +411,7 @@ class LockedBlock(Block):
         session = self.session
         if session.session_key:
             session._prepare_read()
-            if session.remote.state != {}:  # skip the lock if a read has already found no session
+            if session.remote.state != {} and not session.remote.is_late:  # unless a read has found no session to lock
                 self._lock()
         session._get_data()
         self._unmarked_at_entry = self._unmarked_changes()
@@ -453,7 +463,7 @@ class LockedBlock(Block):
             if keep is None:
                 self._save_earlier_changes()
         self._reload(keep)
-        if remote.replaced or (snapshot and not session.session_key):
+        if (remote.replaced and not remote.is_late) or (snapshot and not session.session_key):
             raise session._interrupted("The session has ended, or its key has been replaced.")
 
     def _has_earlier_changes(self) -> bool:

@@ -7,6 +7,7 @@ from importlib import import_module
 from unittest import mock
 
 from asgiref.sync import async_to_sync, sync_to_async
+from django.contrib.auth import SESSION_KEY
 from django.contrib.sessions import middleware
 from django.contrib.sessions.backends import db
 from django.contrib.sessions.backends.base import UpdateError
@@ -164,9 +165,21 @@ class KlatchSite(Site):
         return super().finish_step()
 
 
+class DatabaseMiddleware(middleware.SessionMiddleware):
+    def process_request(self, request):
+        super().process_request(request)
+        request.session.rotates_at_login = True
+
+    def process_response(self, request, response):
+        try:
+            return super().process_response(request, response)
+        finally:
+            request.session.rotates_at_login = False
+
+
 class DatabaseSite(Site):
     engine = __name__
-    middleware = middleware.SessionMiddleware
+    middleware = DatabaseMiddleware
 
     def finish_step(self):
         self.store.clear_expired()
@@ -177,6 +190,8 @@ class SessionStore(db.SessionStore):
     """The database engine, with the documented differences."""
 
     known_key = None
+    issued_key = None
+    rotates_at_login = False
 
     def is_empty(self):
         return not self.session_key and getattr(self, "_session_cache", {}).keys() <= {"_session_expiry"}
@@ -192,8 +207,16 @@ class SessionStore(db.SessionStore):
         unread = not hasattr(self, "_session_cache")  # a call of load() alone does not fill it
         if not must_create and (unread or self.session_key != self.known_key):
             self.load()  # drops an unknown key, in place of UpdateError
+        if not must_create and self.is_login_with_old_key():
+            self.cycle_key()
         super().save(must_create)
         self.known_key = self.session_key
+
+    def is_login_with_old_key(self):
+        if not self.rotates_at_login or self.session_key == self.issued_key or not self.exists(self.session_key):
+            return False
+        stored = SessionStore(self.session_key).get(SESSION_KEY)
+        return self._session_cache.get(SESSION_KEY) not in (None, stored)
 
     async def asave(self, must_create=False):
         await sync_to_async(self.save)(must_create)
@@ -205,6 +228,7 @@ class SessionStore(db.SessionStore):
         except TypeError:
             self._session_key = key  # in place of a key that names no session
             raise
+        self.issued_key = self.session_key
 
     async def acreate(self):
         await sync_to_async(self.create)()

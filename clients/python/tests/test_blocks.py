@@ -201,12 +201,15 @@ class BlockTests(SimpleTestCase):
             browser = Browser(n=0)
             browser.visit(before, browser.meanwhile(end), first_try, self.block(crash), want=400)
 
-    def test_replaced_cookie_never_runs_the_block(self):
-        browser = Browser(n=0)
+    def test_block_of_a_replaced_cookie_sees_and_saves_nothing(self):
+        browser = Browser(n=5)
         late = browser.copy()
         browser.visit(login(1))
         for before in ([], [load]):
-            self.assertEqual(late.visit(*before, self.block(crash), want=400).cookies, {})
+            is_empty = self.block(lambda request: self.assertEqual(dict(request.session), {}))
+            self.assertEqual(late.submit(*before, is_empty).cookies, {})
+            self.assertEqual(late.submit(*before, self.block(increment), crash, want=400).cookies, {})
+        self.assertEqual(browser.read(), {"n": 5})
 
     def test_visitor_without_a_session_needs_no_lock(self):
         for cookies, before in itertools.product(({}, {"sessionid": "a" * 32}), ([], [load], [call("clear")])):

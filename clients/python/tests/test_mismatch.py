@@ -107,7 +107,7 @@ class RealNodeTests(SimpleTestCase):
     def test_restore_under_running_nodes_is_no_mismatch(self):
         directory = self.enterContext(tempfile.TemporaryDirectory())
         store = f"sqlite:{directory}/klatch.db"
-        client = Client(Settings([start_node(store=store) for _ in range(2)], "", None, 10, True))
+        client = Client(Settings([start_node(f"--name={name}", store=store) for name in "ab"], "", None, 10, True))
         self.addCleanup(client.cluster.close)
 
         def clusters():

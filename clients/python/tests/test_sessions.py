@@ -16,7 +16,7 @@ from django.http import HttpResponse
 from django.test import AsyncRequestFactory, SimpleTestCase, override_settings
 
 from klatch.connection import Connection
-from klatch.django import KlatchError, SessionMiddleware, SessionStore, logout_everywhere, store
+from klatch.django import KlatchError, SessionMiddleware, SessionStore, logout_everywhere
 from klatch.django.codec import Codec
 from klatch.locks import Lock
 
@@ -293,23 +293,27 @@ class LoginTests(SimpleTestCase):
         self.assertEqual((browser.read(), browser.state()["user"]), ({"a": 1}, "1"))
         browser.visit(load, browser.meanwhile(load, logout), delete, call("cycle_key"), want=400)
 
-    def test_slow_save_does_not_reach_the_next_user(self):
-        store._warn_of_fixation.cache_clear()
+    def test_login_without_cycle_key_reaches_no_planted_cookie_or_slow_save(self):
         browser = Browser(a=1)
-        key = browser.key
-        with self.assertLogs("klatch") as logs:
-            for user in ("1", "2"):
-                browser.submit(load, browser.meanwhile(put(_auth_user_id=user)), put(otp_ok=True), want=400)
-                self.assertEqual((browser.key, browser.state()["user"], browser.read()), (key, user, {"a": 1}))
-        self.assertEqual(sum("session fixation" in line for line in logs.output), 1)
+        for user in ("1", "2"):
+            planted = browser.copy()
+            browser.submit(
+                load,
+                browser.meanwhile(put(_auth_user_id=user, otp_ok=False)),
+                put(otp_ok=True),
+                want=409 if user == "1" else 400,
+            )
+            self.assertEqual((browser.state()["user"], browser.read()), (user, {"a": 1, "otp_ok": False}))
+            self.assertNotIn("_auth_user_id", planted.visit(load).wsgi_request.session)
 
     def test_replaced_key_cannot_be_cycled_to_outlast_its_grace_period(self):
         browser = Browser()
         browser.visit(login(1))
-        thief = browser.copy()
-        browser.visit(call("cycle_key"))
         for method in ("cycle_key", "create"):
-            self.assertEqual(thief.visit(load, call(method), want=400).cookies, {})
+            thief = browser.copy()
+            browser.visit(call("cycle_key"))
+            thief.visit(load, call(method))
+            self.assertEqual(thief.state().get("user", ""), "")
 
     def test_every_way_to_log_out_unbinds(self):
         for way in (logout, call("clear"), call("pop", "_auth_user_id"), call("delete")):

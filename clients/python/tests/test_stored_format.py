@@ -2,10 +2,11 @@
 
 import math
 
-from django.test import SimpleTestCase
+from django.test import SimpleTestCase, override_settings
 
 from klatch.django.conf import get_client
 
+from . import NODE
 from .browser import Browser
 
 VALUES = {"text": "é", "cart": {"tea": [1, 2.5, None]}, "$own": 1, "limit": math.inf, "mimic": {"$signed": "x"}}
@@ -26,6 +27,7 @@ SECRETS = {  # by cookie
 
 
 class StoredFormatTests(SimpleTestCase):
+    @override_settings(KLATCH={"APPLICATION": "default", "NODES": [NODE]})
     def test_session_of_first_release_is_read(self):
         for cookie, secret in SECRETS.items():
             with self.subTest(cookie):

@@ -30,7 +30,7 @@ def rotate(request: HTTPConnection) -> None:
 
 
 async def reload(websocket: WebSocket) -> None:
-    """Bring websocket.session up to date, without extending its lifetime. After a logout, it is empty."""
+    """Bring websocket.session up to date, without extending its lifetime."""
     session = _session_of(websocket)
     if not session.is_websocket:
         raise RuntimeError("reload is for WebSockets. In an HTTP request, lock(request) shows the latest session.")

@@ -17,6 +17,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from ..errors import KlatchError
 from ..options import parse_paths
+from ..sockets import WatchedSocket
 from ..web.codec import Codec
 from ..web.config import Config, UserSetting
 from ..web.session import error_headers
@@ -54,6 +55,8 @@ async def _application_page(request: Request, error: KlatchError) -> Response:
 
 class SessionMiddleware:
     """Loads request.session before the handler, and saves it before the response starts. It needs asyncio.
+
+    A WebSocket is closed when its session ends.
 
     The arguments up to `partitioned` are those of Starlette's SessionMiddleware, and the package's README describes the
     others. `user` says where the session has the user's ID. It has no default, because klatch rotates the session's ID
@@ -144,7 +147,10 @@ class SessionMiddleware:
             if not is_exempt:
                 await _open(session, method, path)
                 scope["session"] = session.data
-            await self.app(scope, receive, send_after_saving)
+            if session.is_websocket and session.session_key:
+                await WatchedSocket(lambda: session.remote, receive, send_after_saving).serve(self.app, scope)
+            else:
+                await self.app(scope, receive, send_after_saving)
         except Exception as raised:
             # Another middleware may have wrapped the KlatchError, as in an ExceptionGroup. So if the exception is of
             # another type, use the error that the session has recorded, if any.

@@ -7,6 +7,7 @@ CACHES.
 from ..client import KlatchError
 from . import checks  # noqa: F401 (registers the system checks)
 from .cache import KlatchCache
+from .channels import WebSocketMiddleware
 from .conf import health
 from .database import import_sessions
 from .middleware import SessionMiddleware
@@ -19,6 +20,7 @@ __all__ = [
     "SessionMiddleware",
     "SessionStore",
     "UserSession",
+    "WebSocketMiddleware",
     "health",
     "import_sessions",
     "logout_everywhere",

@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import copy
-import functools
 import logging
 from collections.abc import AsyncIterator, Callable
 from datetime import datetime
@@ -28,14 +27,13 @@ from ..observed import Accesses, ObservedDict, unobserved
 from ..session import BaseSession, LockedBlock, valid_idle
 from ..snapshot import Fields
 from ..turns import Turns
+from .channels import require_middleware
 from .codec import Codec
 from .conf import current_site, get_options, user_of
 from .remote import SiteSession
 from .request import current_locks, current_request, origin_of
 
 EXPIRY_KEY = "_session_expiry"
-
-logger = logging.getLogger("klatch")
 
 
 def check_django() -> None:
@@ -85,6 +83,8 @@ class SessionStore(BaseSession, SessionBase):
         self.streaming = False
         self._loads = Turns()
         self._site_checked = False
+        if current_request.get() is None:
+            require_middleware()
 
     @property
     def user_name(self) -> str:
@@ -273,8 +273,6 @@ class SessionStore(BaseSession, SessionBase):
 
     def _decode(self, state: Fields, accesses: Accesses) -> dict[str, Any] | None:
         """Return the data, or None if the session has ended. For corrupt data, act as if clear() had been called."""
-        # Treat a session without any attributes as ended. Each saved session has at least the attribute SIGNATURE. A
-        # read finds none if it uses the old key within ten seconds after a rotation that has cleared the session.
         if not state or not state["attributes"]:
             return None
         try:
@@ -297,8 +295,16 @@ class SessionStore(BaseSession, SessionBase):
         elif self.remote.revoked and self._has_written_user():
             # The view has called logout_everywhere, which has ended this session too, and has then logged in again.
             self.cycle_key()
+        elif self._is_login_with_old_key():
+            self._rotate_for_login()
         else:
             self._update(status, ending)
+
+    def _is_login_with_old_key(self) -> bool:
+        """Report whether a view has logged a user in without cycle_key(), which would log in a planted cookie too."""
+        can_set_cookie = self.in_request and not self.streaming
+        has_old_key = bool(self.remote.state) and not self.remote.issued
+        return can_set_cookie and has_old_key and self.user_name not in ("", self.remote.user)
 
     def _create(self, key: str, first_visit: bool = False, ending: object = None) -> None:
         self._get_session(no_load=True)
@@ -312,15 +318,12 @@ class SessionStore(BaseSession, SessionBase):
             # Another tab has logged in, and only SESSION_SAVE_EVERY_REQUEST asks for this save. Skip it, because the
             # old key can no longer save.
             return
-        user_before = self.remote.user
         dropped_before = self._snapshot and self._snapshot.dropped
         own = self._store_of_request(self.session_key)
         same_version = own is not None and own.remote.version == self.remote.version
         super()._update(status, ending)
         if self.remote.is_deleted:  # the save was a logout, and the node has ended the session
             return
-        if self.remote.user not in ("", user_before) and self.in_request and not self.remote.issued:
-            _warn_of_fixation()
         if self._is_standalone:
             # This SessionStore is outside a request, as in a WebSocket. The node drops some saves that lose a race,
             # without an error. The snapshot then stays out of date, so all later saves could be dropped in the same
@@ -440,11 +443,3 @@ def _share_first_proof(other: SiteSession) -> None:
 
 def _seconds_until(date: datetime) -> float:
     return date.timestamp() - timezone.now().timestamp()  # as timestamps, since either may be naive
-
-
-@functools.cache
-def _warn_of_fixation() -> None:
-    logger.warning(
-        "A request has logged a user in without changing the session's key, so whoever knew the key is logged in too "
-        "(session fixation). Use django.contrib.auth.login(), or call request.session.cycle_key() first."
-    )

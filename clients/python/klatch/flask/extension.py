@@ -14,7 +14,9 @@ from ..errors import KlatchError
 from ..web.codec import Codec
 from ..web.config import Config
 from ..web.session import error_headers
+from .remember import RememberingSession
 from .session import USER_KEY, RequestSession, Session
+from .socketio import is_event, watch_connection
 
 _PREFIX = "KLATCH_"
 # The key under which the WSGI environment holds the RequestSession. The request hooks in this module get it from there,
@@ -46,6 +48,7 @@ class Klatch:
         app.register_error_handler(KlatchError, _error_page)
         flask.request_started.connect(_start_request, app)
         flask.got_request_exception.connect(_record_exception, app)
+        flask.request_tearing_down.connect(_watch_socket, app)
 
 
 class SessionInterface(sessions.SessionInterface):
@@ -57,7 +60,9 @@ class SessionInterface(sessions.SessionInterface):
         if not app.secret_key:
             # Given None, Flask raises its own error about the missing secret key at the first write to the session.
             return None
-        state = RequestSession(config_of(app), codec_of(app), self.get_cookie_name(app), app, request)
+        config = config_of(app)
+        kind = RememberingSession if hasattr(app, "login_manager") and config.knows_users else RequestSession
+        state = kind(config, codec_of(app), self.get_cookie_name(app), app, request)
         request.environ.setdefault(_STATE, state)
         return Session(state)
 
@@ -140,6 +145,10 @@ def _read_complete_config(app: Flask) -> Config:
             "Without Flask-Login, klatch cannot see who is logged in, so a cookie that an attacker has planted would "
             "be logged in too. Set KLATCH_USER to the session's key that has the user's ID, or to None if none has."
         )
+    if hasattr(app, "login_manager"):
+        from flask_login import user_logged_out
+
+        user_logged_out.connect(_on_logout, app)
     return _read_config(app)
 
 
@@ -167,6 +176,20 @@ def _start_request(app: Flask, **_: Any) -> None:
         state.open(locked=True)
 
 
+def _on_logout(app: Flask, **_: Any) -> None:
+    """Let logout_user() delete the cookie just after a rotation, when its request sees no user to remove."""
+    if isinstance(flask.session, Session) and flask.session.state.remote.is_late:
+        flask.session.clear()
+
+
+def _watch_socket(app: Flask, **_: Any) -> None:
+    request = flask.request._get_current_object()
+    if is_event(request) and _STATE in request.environ:
+        # By default, flask.session is Flask-SocketIO's copy of the session that the connection's first event has read.
+        state = getattr(flask.session, "state", request.environ[_STATE])
+        watch_connection(app, request, state.remote)
+
+
 def _record_exception(app: Flask, exception: Exception, **_: Any) -> None:
     """If a KlatchError has failed the request, record it in the session.
 
@@ -180,8 +203,7 @@ def _record_exception(app: Flask, exception: Exception, **_: Any) -> None:
 
 def _save(state: RequestSession, response: Response) -> None:
     try:
-        if step := state.last_step(response.status_code):
-            step()
+        state.finish(response)
     except KlatchError as error:
         page = _error_page(error)
         if hasattr(response.response, "close"):  # a file or a stream

@@ -1,10 +1,10 @@
 """The object behind flask.session."""
 
 import contextlib
-from collections.abc import Callable, ItemsView, Iterator, ValuesView
+from collections.abc import ItemsView, Iterator, ValuesView
 from typing import Any, Self
 
-from flask import Flask, Request
+from flask import Flask, Request, Response
 from flask.sessions import SessionMixin
 
 from ..errors import KlatchError
@@ -14,6 +14,7 @@ from ..snapshot import Fields
 from ..web.codec import Codec
 from ..web.config import Config
 from ..web.session import WebSession, origin
+from .socketio import is_event
 
 USER_KEY = "_user_id"  # where Flask-Login keeps the user's ID
 # Flask-Login sets this key to note that the response must set or delete the remember cookie. It removes the key again
@@ -41,6 +42,7 @@ class RequestSession(WebSession):
         self._request = request
         self._refreshes = app.config["SESSION_REFRESH_EACH_REQUEST"]
         self._follows_flask_session = any(name in app.config for name in _FLASK_SESSION_SETTINGS)
+        self._csrf_keys = (FRESH_KEY, app.config.get("WTF_CSRF_FIELD_NAME", "csrf_token"))
         self._pending: dict[str, Any] = {}  # items that were assigned before the session was loaded
         self.remote.passive = not (self._refreshes and self._follows_flask_session)
 
@@ -69,14 +71,33 @@ class RequestSession(WebSession):
         if self._follows_flask_session and permanent is not None:
             self._data[PERMANENT_KEY] = permanent
 
-    def last_step(self, status: int) -> Callable[[], None] | None:
-        if self.modified and not self._is_loaded and not self.error:
-            # The request has set `permanent` or `modified` to extend the session, but has never read it. Load the
-            # session now, for the save. Ignore a failure, because the response does not depend on the session.
-            with contextlib.suppress(KlatchError):
-                self._get_data()
-            self.error = None
-        return super().last_step(status)
+    def finish(self, response: Response) -> None:
+        """Save or renew the session, before the response is sent."""
+        if not self._is_loaded and not self.error and not self.is_websocket:
+            self._load_to_extend()
+        if step := self.last_step(response.status_code):
+            step()
+
+    def _load_to_extend(self) -> None:
+        """Load a session that the request has not used, if the request must extend it nonetheless.
+
+        It must if it has set `permanent` or `modified`. And Flask refreshes a session in every request, so a page can
+        stay logged in by polling an empty route. The response does not depend on the session, so it is served after a
+        failure too. For a refresh, it does not wait for an outage to end either.
+        """
+        if self._pending.get(PERMANENT_KEY, self._cookie_had_expiry) != self._cookie_had_expiry:
+            self._get_data()  # the request changes `permanent`, so it must fail if it cannot save
+            return
+        if not self.modified:
+            if not (self._refreshes and self._may_slide and self._is_cookie_old()):
+                return
+            if self.config.get_client().cluster.is_failing:
+                return
+            self.remote.optional = True
+            self.remote.passive = True  # leave the extension to _renew, which also sets the cookie's time
+        with contextlib.suppress(KlatchError):
+            self._get_data()
+        self.error = None
 
     @property
     def _saves_always(self) -> bool:
@@ -96,10 +117,8 @@ class RequestSession(WebSession):
         """Report whether a new cookie would reach the browser.
 
         It would not in a Flask-SocketIO event, after which that library saves the session, but discards the response.
-        According to its manual, the request object of an event has the attributes sid and namespace.
         """
-        is_event = hasattr(self._request, "sid") and hasattr(self._request, "namespace")
-        return super()._can_set_cookies() and not is_event
+        return super()._can_set_cookies() and not is_event(self._request)
 
     def _idle(self) -> int:
         return valid_idle(self._app.permanent_session_lifetime.total_seconds())

@@ -2,7 +2,7 @@
 
 import itertools
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any
 from urllib.parse import unquote
@@ -22,6 +22,7 @@ class MemoryClient(Client):
     def __init__(self, settings: Settings) -> None:
         super().__init__(settings)
         self._sessions: dict[str, Fields] = {}  # by ID
+        self._tokens: dict[str, str] = {}  # the user of each remember token, by the token's ID
         self._versions = itertools.count(1)
         logger.warning("klatch: sessions are in this process's memory, which is only fit for tests")
 
@@ -33,7 +34,7 @@ class MemoryClient(Client):
 
     def call(self, route: str, key: str, headers: Mapping[str, str | None], body: Any = None, **_: Any) -> Response:
         with self._lock:
-            self._keep(lambda session: session["deadline"] > time.time())
+            self._sessions = {id_: each for id_, each in self._sessions.items() if each["deadline"] > time.time()}
             result = self._handle(route, id_of(key), body)
             last_version = result.get("version", "") if route == "DELETE /v1/session" else ""
             return Response(200, "", "", to_json(result).encode(), last_version)
@@ -55,15 +56,35 @@ class MemoryClient(Client):
             case "GET", "users", user, "sessions":
                 return {"sessions": [session for session in self._sessions.values() if session["user"] == user]}
             case "DELETE", "users", user, "sessions":
-                self._keep(lambda session: session["user"] != user)
+                self._revoke(user)
             case "DELETE", "sessions", other:
-                self._sessions.pop(other, None)
+                self._delete(other)
             case "DELETE", "session":
-                return self._sessions.pop(own, {})
+                return self._delete(own)
+            case "GET", "sessions", other:
+                return self._find(other, query)
+            case "POST", "listeners", _, "claims":
+                return {"gone": [other for other in body["sessions"] if other not in self._sessions]}
+            case "PUT", "session", "remember":
+                session = self._find(own, "passive")
+                session["token"] = id_of(body["token"])
+                self._tokens[session["token"]] = session["user"]
+            case "GET", "remember":
+                if own not in self._tokens:
+                    raise SessionGone("session-gone", "the token has ended", 409)
+                return {"user": self._tokens[own]}
+            case "DELETE", "remember":
+                self._tokens.pop(own, None)
         return {}
 
-    def _keep(self, wanted: Callable[[Fields], bool]) -> None:
-        self._sessions = {session["id"]: session for session in self._sessions.values() if wanted(session)}
+    def _revoke(self, user: str) -> None:
+        self._sessions = {id_: session for id_, session in self._sessions.items() if session["user"] != user}
+        self._tokens = {token: owner for token, owner in self._tokens.items() if owner != user}
+
+    def _delete(self, session_id: str) -> Fields:
+        session = self._sessions.pop(session_id, {})
+        self._tokens.pop(session.get("token"), None)
+        return session
 
     def _find(self, session_id: str, query: str) -> Fields:
         session = self._sessions.get(session_id)
@@ -75,7 +96,7 @@ class MemoryClient(Client):
 
     def _issue(self, old: Fields, change: Fields) -> Fields:
         if change.get("logoutOthers"):
-            self._keep(lambda session: session["user"] != change["user"])
+            self._revoke(change["user"])
         now = datetime.now(UTC).isoformat()
         session = {"attributes": {}, "created": now, "idleSeconds": 60} | old
         session |= {"id": id_of(change["secret"]), "user": "", "bound": now}

@@ -24,7 +24,9 @@ from .data import SessionDict
 # hundredth of the session's lifetime is used instead if that is shorter.
 RENEWAL_INTERVAL = 60
 
-_VERSION_COOKIE = re.compile(r"([0-9]{1,18})\.([0-9]{1,12})")  # the version, and the Unix time at which it was set
+# The session's version, the Unix time at which the cookie was set, and two flags. They spare a request that does not use
+# its session a read: ".f" if only a change extends the session, and ".b" if the cookie ends with the browser.
+_VERSION_COOKIE = re.compile(r"([0-9]{1,18})\.([0-9]{1,12})(\.f)?(\.b)?")
 
 
 class WebSession(BaseSession):
@@ -38,6 +40,7 @@ class WebSession(BaseSession):
     _bookkeeping = frozenset()
     _data_type = SessionDict
     _kept_at_logout: frozenset[str] = frozenset()
+    _csrf_keys: tuple[str, ...] = ()  # keys that a login form needs, besides those with "csrf" or "xsrf" in their name
     # False if the cookie lasts until the browser closes
     cookie_expires: bool
 
@@ -61,10 +64,14 @@ class WebSession(BaseSession):
         self._has_responded = False
         self._cookie_name = cookie_name
         self._cookie_time = 0
+        self._may_slide = False  # whether any request extends the session, as far as its cookies tell
         self._has_version_cookie = f"{cookie_name}.v" in cookies
+        self._cookie_had_expiry = True
         if match := _VERSION_COOKIE.fullmatch(cookies.get(f"{cookie_name}.v", "")):
             self.remote.version = match[1]
             self._cookie_time = int(match[2])
+            self._may_slide = not match[3]
+            self._cookie_had_expiry = not match[4]
 
     @property
     def data(self) -> SessionDict:
@@ -136,7 +143,9 @@ class WebSession(BaseSession):
         if self.remote.replaced or self.lost_race:
             return {}
         if self.session_key and (self._is_key_confirmed or self.remote.issued):
-            return {name: self.session_key, f"{name}.v": f"{self.remote.version}.{int(time.time())}"}
+            flags = ("" if self._saves_always else ".f") + ("" if self.cookie_expires else ".b")
+            version = f"{self.remote.version}.{int(time.time())}{flags}"
+            return {name: self.session_key, f"{name}.v": version}
         if self._has_deleted:
             return {name: "", f"{name}.v": ""}
         if self._has_version_cookie and self._is_loaded and not self.session_key:
@@ -175,6 +184,9 @@ class WebSession(BaseSession):
     def logout_others(self) -> None:
         if not self.user_name:
             raise RuntimeError(f"The session has no user: check the login, and the setting {self.config.user_setting}.")
+        if not self.session_key:  # the user has only just logged in, and a rotation needs a session
+            self._check_rotatable()
+            self._save(None, ending=None)
         self.rotate()
         super().logout_others()
 
@@ -199,7 +211,7 @@ class WebSession(BaseSession):
         data = unobserved(self._data)
         accesses = self._accesses
         if not self.session_key:
-            return self._has_content
+            return self._has_content or self._is_late_logout()
         if accesses.cleared:
             return True
         if accesses.written and self.remote.user and self._has_written_user():
@@ -216,6 +228,10 @@ class WebSession(BaseSession):
     def _logs_out(self) -> bool:
         """Report whether the request has removed the session's user."""
         return bool(self.remote.user) and not self.user_name
+
+    def _is_late_logout(self) -> bool:
+        """Report whether the request has cleared the session just after a login, whose cookie must then be deleted."""
+        return self.remote.is_late and self._accesses.cleared and not self._has_content
 
     def _must_delete(self) -> bool:
         """Report whether the save must delete the session.
@@ -244,13 +260,21 @@ class WebSession(BaseSession):
         self._check_writable()
         if self._logs_out():
             self._has_logged_out = True
-        if self.session_key and self._must_delete():
+        if self._is_late_logout():
+            self._delete()
+        elif self.session_key and self._must_delete():
             self._end_session()
-        if not self.session_key:
+        # A late request finds no session, and may start one only by logging in. In an application that names no user,
+        # rotate() is the sign of a login.
+        is_late_login = self.remote.is_late and self._rotation_wanted and self._has_content
+        if not self.session_key and not is_late_login:
             self._start_session(ending)
-        elif self._needs_new_key():
+        elif self._rotation_wanted or (self._needs_new_key() and not self.user_name and not self.remote.is_late):
             self._check_rotatable()
             self._rotate({})
+        elif self._needs_new_key() and self.user_name:
+            self._check_rotatable()
+            self._rotate_for_login(*self._csrf_keys)
         else:
             # An ordinary save keeps the session key, and so does a logout that only removes the user. After a double
             # click on "log out", the browser ignores the first response, and so would miss a new cookie. The second
@@ -338,6 +362,9 @@ class WebSession(BaseSession):
             return True
         if not self.cookie_expires and not self.remote.passive:
             return False  # the cookie has no expiry to renew, and the read has already extended the session
+        return self._is_cookie_old()
+
+    def _is_cookie_old(self) -> bool:
         interval = min(RENEWAL_INTERVAL, self._idle() // 100)
         return abs(time.time() - self._cookie_time) >= interval
 
@@ -357,6 +384,12 @@ class WebSession(BaseSession):
             self.error = None  # nothing is lost: serve the page, and let the next request renew the cookie
         else:
             self._is_key_confirmed = bool(self.remote.state)
+
+    def _common_fields(self) -> Fields:
+        fields = super()._common_fields()
+        if self.remote.is_late:  # the node then drops writes to these keys, and does not fail the request
+            fields["bookkeeping"] += self._csrf_keys
+        return fields
 
     def _has_written_user(self) -> bool:
         lookup = Accesses()
@@ -385,8 +418,6 @@ class WebSession(BaseSession):
         return self._draw_key(lambda: secrets.token_urlsafe(32))
 
     def _decode(self, state: Fields, accesses: Accesses) -> dict[str, Any] | None:
-        # Treat a session without any attributes as ended. Each saved session has at least the attribute SIGNATURE. A
-        # read finds none if it uses the old key within ten seconds after a rotation that has cleared the session.
         if not state or not state["attributes"]:
             return None
         data = self._codec.decode(state["attributes"])

@@ -19,7 +19,7 @@ from fastapi.testclient import TestClient
 from starlette.exceptions import HTTPException
 from starlette.middleware import sessions as stock
 
-from klatch.asgi import SessionMiddleware, health, lock, sessions_of
+from klatch.asgi import SessionMiddleware, health, lock, reload, sessions_of
 from klatch.asgi.greenlets import _Runner
 from klatch.client import Client
 from klatch.locks import Lock
@@ -362,11 +362,19 @@ class MiddlewareTests(TestCase):
         self.run_async(lambda: self.app(scope, receive, send))
         return sent
 
-    def test_recipe_closes_a_websocket_after_a_logout(self):
-        run_recipe("fastapi", "WebSockets", app=self.app, WebSocket=WebSocket)
+    def test_reload_shows_the_latest_session(self):
+        @self.app.websocket("/chat")
+        async def chat(websocket: WebSocket):
+            await websocket.accept()
+            for want in (1, None):
+                await websocket.receive_text()
+                await reload(websocket)
+                self.assertEqual(websocket.session.get("n"), want)
+            await websocket.close()
+
         with outage():
             self.assertEqual(self.chat(), ["close"])
-        self.assertEqual(self.chat(increment, clear), ["accept", "send", "close"])
+        self.assertEqual(self.chat(increment, clear), ["accept", "close"])
 
     def test_websocket_neither_locks_nor_saves(self):
         @self.app.websocket("/chat")

@@ -41,6 +41,15 @@ from .sites import (
 )
 
 
+class User(flask_login.UserMixin):
+    def __init__(self, name):
+        self.id = 1
+        self.name = name
+
+    def get_id(self):
+        return self.name
+
+
 def is_logged_in(web):
     return flask_login.current_user.is_authenticated
 
@@ -248,20 +257,11 @@ class FlaskLoginTests(TestCase):
         site = FlaskSite(with_default_user)
         self.app = site.app
         names = vars(flask) | vars(flask_login) | {"app": self.app, "login_manager": self.app.login_manager}
-        users = {}
         run_recipe("flask", "Devices", **names)
-        self.recipe = run_recipe("flask", "Remember me", **names, find_user=users.get, save_user=mock.Mock())
-        self.user = self.recipe.User()
-        self.user.id = unique()
-        users[self.user.id] = self.user
+        self.user = User(unique())
+        self.app.login_manager.user_loader(User)
         self.browser = Browser(site)
         self.browser.visit(lambda web: flask_login.login_user(self.user, remember=True))
-
-    def test_only_the_recipe_revokes_the_remember_cookie(self):
-        for revoke, survives in ((lambda user: logout_everywhere(user.get_id()), True), (self.recipe.revoke, False)):
-            with self.app.app_context():
-                revoke(self.user)
-            self.assertEqual(self.browser.visit(is_logged_in).results, [survives])
 
     def test_functions_accept_the_user(self):
         """As in Flask-Security, this user's get_id() is not its id."""
@@ -302,7 +302,7 @@ class FlaskLoginTests(TestCase):
             flask_login.logout_user()
 
         for site in (FlaskSite(lambda app: None), self.browser.site):
-            site.app.login_manager.user_loader(self.recipe.load_user)
+            site.app.login_manager.user_loader(User)
             browser = Browser(site)
             browser.visit(put(csrf_token="token"), lambda web: flask_login.login_user(self.user, remember=True))
             browser.copy().visit(logout)  # the browser ignores the response to the first click

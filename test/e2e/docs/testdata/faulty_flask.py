@@ -2,7 +2,7 @@
 
 import os
 
-from flask import Flask
+from flask import Flask, make_response, request
 from flask_login import LoginManager, UserMixin, current_user, login_user
 
 from klatch.flask import Klatch
@@ -27,13 +27,16 @@ class User(UserMixin):
 @app.get("/login")
 def login():
     logins["ann"] = User("ann")
-    login_user(logins["ann"], remember=FAULT == "remember-me")
-    return ""
+    login_user(logins["ann"], remember=FAULT == "none")
+    response = make_response()
+    if FAULT == "remember-me":
+        response.set_cookie("remember", "ann")
+    return response
 
 
 @app.get("/")
 def home():
-    return current_user.get_id() or ""
+    return current_user.get_id() or request.cookies.get("remember", "")
 
 
 LoginManager(app).user_loader(logins.get if FAULT == "static-map" else User)
