@@ -360,7 +360,7 @@ class BaseSession(abc.ABC):
                 self.remote.replaced = False
                 self._record_deletion()
                 self._discard_data()
-            elif error.outcome == "dropped" and self.remote.is_late and self.in_request:
+            elif error.outcome == "dropped" and self.remote.is_late and self.in_request and ending in (None, REQUEST):
                 pass  # remote.replaced keeps the response from setting cookies, unless the request goes on to log in
             elif error.outcome == "dropped" and ending is REQUEST and not self._logs_in():
                 self.lost_race = True

@@ -216,7 +216,7 @@ class SessionStore(db.SessionStore):
         if not self.rotates_at_login or self.session_key == self.issued_key or not self.exists(self.session_key):
             return False
         stored = SessionStore(self.session_key).get(SESSION_KEY)
-        return self._session_cache.get(SESSION_KEY) not in (None, stored)
+        return self.get(SESSION_KEY) not in (None, stored)
 
     async def asave(self, must_create=False):
         await sync_to_async(self.save)(must_create)

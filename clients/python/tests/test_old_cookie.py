@@ -50,7 +50,7 @@ class WebTests(PlainTestCase):
             for browser, old, path in self.replaced(put(user=unique()), last, cart=1):
                 for method, step, status in (
                     ("GET", put(seen=1), 200),
-                    ("GET", locked(put(seen=1)), 200),
+                    ("GET", locked(put(seen=1)), 409),
                     ("POST", put(csrf_token="x"), 200),
                     ("POST", put(seen=1), 409),
                 ):

@@ -24,8 +24,8 @@ from .data import SessionDict
 # hundredth of the session's lifetime is used instead if that is shorter.
 RENEWAL_INTERVAL = 60
 
-# The session's version, the Unix time at which the cookie was set, and two flags. They spare a request that does not use
-# its session a read: ".f" if only a change extends the session, and ".b" if the cookie ends with the browser.
+# The session's version, the Unix time at which the cookie was set, and two flags: ".f" if only a change extends the
+# session, and ".b" if the cookie ends with the browser. They spare a request that does not use its session a read.
 _VERSION_COOKIE = re.compile(r"([0-9]{1,18})\.([0-9]{1,12})(\.f)?(\.b)?")
 
 
@@ -266,7 +266,7 @@ class WebSession(BaseSession):
             self._end_session()
         # A late request finds no session, and may start one only by logging in. In an application that names no user,
         # rotate() is the sign of a login.
-        is_late_login = self.remote.is_late and self._rotation_wanted and self._has_content
+        is_late_login = self.remote.is_late and self._rotation_wanted and not self.remote.is_deleted
         if not self.session_key and not is_late_login:
             self._start_session(ending)
         elif self._rotation_wanted or (self._needs_new_key() and not self.user_name and not self.remote.is_late):
