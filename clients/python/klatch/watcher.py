@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import logging
 import threading
 import time
 from collections import OrderedDict
@@ -87,7 +88,10 @@ class Watcher:
     def _run(self) -> None:
         while not self._client.cluster.inherited:
             time.sleep(CHECK_INTERVAL)
-            self.check()
+            try:
+                self.check()
+            except Exception:  # if this thread ended, no socket would ever be closed again
+                logging.getLogger("klatch").exception("klatch: cannot check the sessions of WebSockets")
             with self._mutex:
                 if not self._watches:
                     self._has_thread = False

@@ -208,7 +208,8 @@ class BlockTests(SimpleTestCase):
         for before in ([], [load]):
             is_empty = self.block(lambda request: self.assertEqual(dict(request.session), {}))
             self.assertEqual(late.submit(*before, is_empty).cookies, {})
-            self.assertEqual(late.submit(*before, self.block(increment), crash, want=400).cookies, {})
+            for send in (late.visit, late.submit):
+                self.assertEqual(send(*before, self.block(increment), crash, want=400).cookies, {})
         self.assertEqual(browser.read(), {"n": 5})
 
     def test_visitor_without_a_session_needs_no_lock(self):

@@ -292,6 +292,8 @@ class SessionStore(BaseSession, SessionBase):
         self._ensure_loaded()
         if not self.session_key:
             self.create()
+            if not self.session_key and isinstance(ending, Block):  # a locked block must save or raise
+                raise self._interrupted("The session's key has been replaced.")
         elif self.remote.revoked and self._has_written_user():
             # The view has called logout_everywhere, which has ended this session too, and has then logged in again.
             self.cycle_key()

@@ -3,6 +3,7 @@
 from flask import Flask, Request, Response
 
 from ..errors import KlatchError, SessionGone
+from ..session import valid_idle
 from ..snapshot import Fields
 from ..web.codec import Codec
 from ..web.config import Config, User
@@ -140,7 +141,7 @@ class RememberingSession(RequestSession):
             self._settings.set(response, old)
             return
         try:
-            self.remote.remember({"token": cookie.token, "idle": cookie.lifetime + _TOLERANCE})
+            self.remote.remember({"token": cookie.token, "idle": valid_idle(cookie.lifetime + _TOLERANCE)})
         except SessionGone as error:
             if self._has_written_user():
                 raise self._interrupted(str(error)) from error
