@@ -373,6 +373,41 @@
   </build>
 
   <profiles>
+    <!-- The linter is in a profile, so that an installation without tests does not even download it. -->
+    <profile>
+      <id>lint</id>
+      <activation>
+        <property>
+          <name>!maven.test.skip</name>
+        </property>
+      </activation>
+      <build>
+        <plugins>
+          <plugin>
+            <artifactId>maven-pmd-plugin</artifactId>
+            <version>3.28.0</version>
+            <configuration>
+              <rulesets>
+                <ruleset>${project.basedir}/pmd.xml</ruleset>
+              </rulesets>
+              <includeTests>true</includeTests>
+              <targetJdk>${maven.compiler.testRelease}</targetJdk>
+              <skipPmdError>false</skipPmdError>
+              <printFailingErrors>true</printFailingErrors>
+              <linkXRef>false</linkXRef>
+            </configuration>
+            <executions>
+              <execution>
+                <goals>
+                  <goal>check</goal>
+                </goals>
+              </execution>
+            </executions>
+          </plugin>
+        </plugins>
+      </build>
+    </profile>
+
     <!-- Runs the tests of Spring once more: the same classes, on Spring Boot 4. -->
     <profile>
       <id>boot4</id>
@@ -462,6 +497,7 @@
         <spring-session.version>2.7.4</spring-session.version>
         <authorization-server.version>0.3.1</authorization-server.version>
         <spotless.check.skip>true</spotless.check.skip>
+        <pmd.skip>true</pmd.skip>
       </properties>
       <build>
         <directory>${project.basedir}/target/javax</directory>
