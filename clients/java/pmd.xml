@@ -226,5 +226,11 @@
   <rule ref="rulesets/java/quickstart.xml">
     <!-- It reports each variable that holds a client or a server, even if another object owns that. -->
     <exclude name="CloseResource"/>
+    <!-- These two forbid what is intended: fields that threads share, and tests that listen on loopback. -->
+    <exclude name="AvoidUsingVolatile"/>
+    <exclude name="AvoidUsingHardCodedIP"/>
+    <!-- These two are about style. -->
+    <exclude name="LambdaCanBeMethodReference"/>
+    <exclude name="SimplifyBooleanReturns"/>
   </rule>
 </ruleset>

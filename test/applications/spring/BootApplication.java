@@ -28,6 +28,7 @@ public class BootApplication {
   SecurityFilterChain security(HttpSecurity http) throws Exception {
     return http.csrf(csrf -> csrf.disable())
         .formLogin(login -> login.successHandler((request, response, user) -> {}))
+        .rememberMe(cookie -> cookie.key("test"))
         .logout(logout -> logout.logoutSuccessHandler((request, response, user) -> {}))
         .build();
   }

@@ -53,6 +53,9 @@ final class Address {
     /** Whether a learned address has proved to be the listed member, and has accepted the token. */
     volatile boolean verified;
 
+    /** When the last finished probe began, or null before the first. */
+    volatile Long lastProbeBegan;
+
     private final String text;
     private final boolean local;
     private volatile String id;

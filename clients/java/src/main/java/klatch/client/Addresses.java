@@ -6,6 +6,8 @@ import java.util.ArrayList;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 
 /**
  * The addresses that the client knows. It holds each configured URL and each discovered member as an {@link Endpoint},
@@ -21,12 +23,17 @@ final class Addresses {
     private final Map<Endpoint, List<InetAddress>> lookups = new LinkedHashMap<>();
 
     private volatile Map<InetSocketAddress, Address> current = Map.of();
+
+    /** The configured endpoints whose first DNS lookup has not ended yet. */
+    private final Set<Endpoint> unresolved = ConcurrentHashMap.newKeySet();
+
     private boolean closed;
 
     Addresses(List<Endpoint> configured, Background background, Timing timing) {
         this.background = background;
         this.timing = timing;
         configured.forEach(endpoint -> lookups.put(endpoint, List.of()));
+        unresolved.addAll(configured);
     }
 
     List<Address> all() {
@@ -59,6 +66,15 @@ final class Addresses {
             found.add(current.get(new InetSocketAddress(ip, endpoint.port)));
         }
         return found;
+    }
+
+    /** Notes that a lookup has ended, even if it has failed. */
+    void lookedUp(Endpoint endpoint) {
+        unresolved.remove(endpoint);
+    }
+
+    boolean areConfiguredLookedUp() {
+        return unresolved.isEmpty();
     }
 
     synchronized void resolved(Endpoint endpoint, List<InetAddress> ips) {

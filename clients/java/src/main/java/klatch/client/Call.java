@@ -106,6 +106,14 @@ public final class Call {
     }
 
     /**
+     * Reports whether the call names a user, or a session by its ID. A node of the wrong cluster would find nothing for
+     * it, which the caller would take for a successful revocation.
+     */
+    boolean namesUserOrId() {
+        return path.startsWith("/v1/users/") || path.startsWith("/v1/sessions/");
+    }
+
+    /**
      * Marks a POST that often writes nothing, such as a poll, so that it does not count as a write. It can succeed
      * while real writes fail, and {@link Outage} would take that success as a sign that writes work again.
      */

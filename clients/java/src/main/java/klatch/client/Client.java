@@ -27,12 +27,14 @@ public class Client implements ClientHealth, AutoCloseable {
     final Background background = new Background();
     final Addresses addresses;
     final Outage outage;
+    final ClusterCheck clusters;
     final ClientLog log;
     final String authorization;
     final Timing timing;
     final long timeoutNanos;
     final LongAdder retries = new LongAdder();
 
+    private final String application;
     private final LongAdder calls = new LongAdder();
     private final LongAdder failures = new LongAdder();
     private volatile long partialUntil = System.nanoTime();
@@ -52,6 +54,8 @@ public class Client implements ClientHealth, AutoCloseable {
     Client(ClientSettings settings, Log logger, Timing timing) {
         this.timing = timing;
         authorization = settings.authorization();
+        application = settings.applicationHeader();
+        clusters = new ClusterCheck(logger, System::nanoTime);
         timeoutNanos = settings.timeoutNanos();
         addresses = new Addresses(settings.endpoints(), background, timing);
         outage = new Outage(timeoutNanos, System::nanoTime);
@@ -68,6 +72,8 @@ public class Client implements ClientHealth, AutoCloseable {
             throw new KlatchException(503, "The application has stopped", null);
         }
         calls.increment();
+        requireOneCluster(call);
+        call.header("Klatch-Application", application);
         tracing.current().addTo(call);
         var attempts = new Attempts(this, call);
         Reply reply;
@@ -89,6 +95,17 @@ public class Client implements ClientHealth, AutoCloseable {
         }
         log.callSucceeded();
         return reply;
+    }
+
+    private void requireOneCluster(Call call) {
+        if (call.namesUserOrId()) {
+            clusters.awaitCertainty(addresses, timing.attempt);
+        }
+        String conflict = clusters.conflict();
+        if (conflict != null) {
+            failures.increment();
+            throw KlatchException.logged(503, conflict);
+        }
     }
 
     private void failed(Call call, Attempts attempts, String cause) {
@@ -133,7 +150,7 @@ public class Client implements ClientHealth, AutoCloseable {
 
     @Override
     public boolean isAvailable() {
-        return addresses.anyReady();
+        return addresses.anyReady() && clusters.conflict() == null;
     }
 
     @Override

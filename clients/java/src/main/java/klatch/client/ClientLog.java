@@ -29,7 +29,7 @@ final class ClientLog {
     private final Map<Object, Boolean> wasReady = new LinkedHashMap<>(16, 0.75f, true);
 
     private boolean started;
-    private boolean mismatchLogged;
+
     private volatile boolean failing;
     private long lastFailure;
 
@@ -70,22 +70,6 @@ final class ClientLog {
                     Level.WARNING,
                     "klatch: node " + address + " is " + (address.isUnreachable() ? "unreachable: " : "not ready: ")
                             + address.cause);
-        }
-        checkCluster();
-    }
-
-    private void checkCluster() {
-        List<Address> ready = addresses.all();
-        ready.removeIf(address -> !address.isReady() || address.endpoint.isLearned());
-        ready.removeIf(address -> address.cluster().isEmpty());
-        for (Address other : ready) {
-            if (!mismatchLogged && !other.cluster().equals(ready.get(0).cluster())) {
-                mismatchLogged = true;
-                log(
-                        Level.ERROR,
-                        "klatch: " + ready.get(0) + " and " + other + " are in different clusters, so users will"
-                                + " lose their sessions. Configure only nodes that share one store.");
-            }
         }
     }
 

@@ -2,6 +2,8 @@ package klatch.client;
 
 import java.io.FileInputStream;
 import java.io.IOException;
+import java.net.URLEncoder;
+import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.security.GeneralSecurityException;
@@ -25,6 +27,9 @@ public final class ClientSettings {
     public String ca;
     public String discovery;
     public int timeoutSeconds = 10;
+
+    /** The name of the application whose sessions the client serves, or null for a cache's client. */
+    public String application;
 
     /**
      * Returns the settings from Spring's properties. The function gets a name without "klatch.", and returns the value
@@ -68,6 +73,16 @@ public final class ClientSettings {
             throw new IllegalArgumentException("token must be printable ASCII without spaces");
         }
         return value == null ? null : "Bearer " + value;
+    }
+
+    /**
+     * Returns the value of the Klatch-Application header, or null. With ";unnamed", the node also serves the sessions
+     * that were stored without a name. That is safe in Java, where a session's secret depends on the name.
+     */
+    String applicationHeader() {
+        return application == null
+                ? null
+                : URLEncoder.encode(application, StandardCharsets.UTF_8).replace("+", "%20") + ";unnamed";
     }
 
     /** Returns the token in a file, or null if no file is named. */

@@ -28,7 +28,7 @@ public final class MemoryClient extends Client {
     private static final Duration MAX_LOCK_WAIT = Duration.ofSeconds(13);
     private static final Pattern SESSION_PATH =
             Pattern.compile("/v1/session(s/(?<id>[\\w-]+))?(/(?<action>\\w+))?(\\?.*)?");
-    private static final Pattern USER_PATH = Pattern.compile("/v1/users/([^/]+)/sessions");
+    private static final Pattern USER_PATH = Pattern.compile("/v1/users/([^/]+)/sessions(\\?.*)?");
     private static final Pattern DOCUMENT_PATH = Pattern.compile("/v1/documents/([^/?]+)(\\?.*)?");
 
     private final UnaryOperator<String> idOfSecret;
@@ -96,8 +96,12 @@ public final class MemoryClient extends Client {
             return save(new Session(), call);
         }
         Matcher user = USER_PATH.matcher(call.path);
-        if (user.matches() && call.method.equals("GET")) {
-            return list(URLDecoder.decode(user.group(1), StandardCharsets.UTF_8));
+        if (user.matches()) {
+            String name = URLDecoder.decode(user.group(1), StandardCharsets.UTF_8);
+            if (call.method.equals("DELETE")) {
+                sessions.values().removeIf(revoked -> revoked.user.equals(name));
+            }
+            return list(name);
         }
         Matcher document = DOCUMENT_PATH.matcher(call.path);
         if (document.matches()) {

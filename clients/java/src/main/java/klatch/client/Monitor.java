@@ -50,6 +50,8 @@ final class Monitor {
         } catch (UnknownHostException e) {
             client.log.lookupFailed(endpoint, e);
         }
+        client.addresses.lookedUp(endpoint);
+        client.clusters.progressed();
         for (Address address : client.addresses.of(endpoint)) {
             if (address.readiness == Readiness.UNKNOWN) {
                 startProbe(address);
@@ -58,7 +60,11 @@ final class Monitor {
     }
 
     private void startProbe(Address address) {
-        client.background.run(address, () -> probe(address));
+        client.background.run(address, () -> {
+            do {
+                probe(address);
+            } while (client.clusters.awaitsProbe(address));
+        });
     }
 
     private void probe(Address address) {
@@ -76,9 +82,21 @@ final class Monitor {
         address.suspect = false;
         client.outage.probed(began, client.addresses::anyReady);
         client.log.probed(address);
+        checkCluster(address, began);
         if (!discovered && address.isReady()) {
             startDiscovery();
         }
+    }
+
+    private void checkCluster(Address address, long began) {
+        boolean counts = address.isReady()
+                && !address.endpoint.isLearned()
+                && !address.cluster().isEmpty();
+        if (counts && client.clusters.named(address.cluster(), address.toString(), began)) {
+            client.addresses.all().stream().filter(client.clusters::awaitsProbe).forEach(this::startProbe);
+        }
+        address.lastProbeBegan = began;
+        client.clusters.progressed();
     }
 
     /**

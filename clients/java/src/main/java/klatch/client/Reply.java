@@ -192,9 +192,9 @@ public final class Reply {
     }
 
     /**
-     * Reports whether the save of a GET or HEAD has lost to another request's login, logout or lock, and has stored
-     * nothing. The page is still served. But it must not set or delete the session's cookies, because that could
-     * replace the ones that a concurrent login has just set.
+     * Reports whether a save has lost to another request's login, logout or lock, and has stored nothing. The response
+     * is still served, because its request is a GET or HEAD, has failed anyway, or has set only a CSRF token. But it
+     * must not set or delete the session's cookies, because that could replace those of a concurrent login.
      */
     public boolean isLostPage() {
         return status >= 400 && isDropped();

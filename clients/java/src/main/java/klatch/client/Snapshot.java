@@ -54,9 +54,11 @@ public final class Snapshot {
      * Returns the snapshot for a call that creates a session. That call loses if a concurrent login has just replaced
      * the browser's cookie. The node then needs the web request's method and status to decide whether the request is
      * still served, so the caller must add them.
+     *
+     * @param bookkeeping the client's own attributes, whose loss fails no request
      */
-    public static Snapshot empty() {
-        return new Snapshot(0, 0, Set.of()).withContent(Map.of(), new Reads());
+    public static Snapshot empty(Collection<String> bookkeeping) {
+        return new Snapshot(0, 0, bookkeeping).withContent(Map.of(), new Reads());
     }
 
     /** Adds the attributes, exactly as they were stored, and which of them the request has read. */

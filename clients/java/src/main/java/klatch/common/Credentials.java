@@ -27,6 +27,19 @@ public final class Credentials {
      */
     public volatile String proof;
 
+    /** Whether the application has changed the ID of the request's current session. */
+    private volatile boolean changedId;
+
+    /** Notes that the application has changed the session's ID. That counts as a login, even if klatch sees no user. */
+    public void idChanged() {
+        changedId = true;
+    }
+
+    /** Notes that the request has started another session. */
+    public void sessionCreated() {
+        changedId = false;
+    }
+
     public void update(Reply reply) {
         if (reply.proof() != null) {
             proof = reply.proof();
@@ -53,10 +66,10 @@ public final class Credentials {
      */
     public Call creation(Key key, String user, boolean forVisitor) {
         Key previous = previousKey();
-        if (previous != null && !user.isEmpty()) {
-            // The new session has a user, so this is a login. Send it as a rotation of the browser's previous session,
-            // even if that session has ended. A rotation carries the previous secret, which the node needs to detect
-            // that the same browser has logged in or out in a concurrent request.
+        if (previous != null && logsIn(user)) {
+            // Send a login as a rotation of the browser's previous session, even if that session has ended. A rotation
+            // carries the previous secret, which the node needs to detect that the same browser has logged in or out in
+            // a concurrent request.
             return new Call("POST /v1/session/rotate", previous.secret());
         }
         String deadSecret = replacesDeadCookie(user) ? previous.secret() : null;
@@ -70,11 +83,21 @@ public final class Credentials {
      * <p>The cookie may be dead because Ann has just logged in on another tab. The new guest cookie would then
      * overwrite her login's cookie in the browser, so in that case the node refuses the {@link #creation}.
      *
-     * <p>If the result is true, the caller must add a snapshot with the request's HTTP method to the creation. After a
-     * refusal, the method decides the response: a GET or HEAD is still served, while a POST gets 409.
+     * <p>If the result is true, the caller must add a snapshot that describes the request to the creation. After a
+     * refusal, the node decides from that whether the request is still served, or gets 409.
      */
     public boolean replacesDeadCookie(String user) {
-        return user.isEmpty() && previousKey() != null && proof == null;
+        return !logsIn(user) && previousKey() != null && proof == null;
+    }
+
+    /** Reports whether creating a session with the given user, or "", is a login. */
+    public boolean logsIn(String user) {
+        return !user.isEmpty() || changedId;
+    }
+
+    /** Reports whether a {@link #creation} is sent as a rotation only because the application has changed the ID. */
+    public boolean rotatesGuest() {
+        return changedId && previousKey() != null;
     }
 
     private Key previousKey() {

@@ -13,8 +13,10 @@ public final class Identity {
      *
      * @param storedKey the key under which the session is stored, or null for a new session
      * @param key the key that the session has after the call
+     * @param rotatesGuest the result of {@link Credentials#rotatesGuest}
      */
-    public static Map<String, Object> fields(Key storedKey, Key key, String previousUser, String user) {
+    public static Map<String, Object> fields(
+            Key storedKey, Key key, String previousUser, String user, boolean rotatesGuest) {
         var fields = new HashMap<String, Object>();
         boolean hasNewKey = !key.equals(storedKey);
         if (hasNewKey) {
@@ -23,7 +25,7 @@ public final class Identity {
         }
         if (!user.equals(previousUser) || (hasNewKey && !user.isEmpty())) {
             fields.put("user", user);
-        } else if (hasNewKey && storedKey != null) {
+        } else if (hasNewKey && (storedKey != null || rotatesGuest)) {
             // The application has changed the session ID of what looks like a guest. That may be a login whose user
             // klatch cannot see, so tell the node to treat it as one. Otherwise a login form that is submitted twice
             // would get 409, and a slow login could undo a concurrent logout.

@@ -28,6 +28,8 @@ public final class UserAttributes {
     private final String configured;
 
     private final Warnings warnings;
+    private volatile boolean foundUser;
+    private volatile boolean missedUser;
 
     public UserAttributes(String configured, List<String> defaults, Warnings warnings) {
         this.configured = configured;
@@ -54,6 +56,26 @@ public final class UserAttributes {
         return names;
     }
 
+    boolean isConfigured() {
+        return configured != null;
+    }
+
+    /** Reports whether {@link #namedBy} has ever found a user. */
+    boolean hasFoundUser() {
+        return foundUser;
+    }
+
+    /** Reports whether there has been a login whose user the cluster could not be told. */
+    boolean hasMissedUser() {
+        return missedUser;
+    }
+
+    /** Notes that a filter keeps the attribute with the user out of the cluster. */
+    public void excluded(String name) {
+        missedUser = true;
+        warnings.excludedUser(name);
+    }
+
     public boolean isIdentifiedBy(String name) {
         return names.contains(name);
     }
@@ -74,9 +96,11 @@ public final class UserAttributes {
             user = ((Principal) user).getName();
         }
         if (user instanceof CharSequence || user instanceof Number || user instanceof UUID) {
+            foundUser = true;
             return Names.ofUser(user.toString());
         }
         if (user != null && !user.equals(false)) {
+            missedUser = true;
             warnings.unknownUser(name, user.getClass());
         }
         return "";
@@ -97,6 +121,7 @@ public final class UserAttributes {
             try {
                 found = found == null ? null : propertyOf(found, property);
             } catch (ReflectiveOperationException e) {
+                missedUser = true;
                 warnings.unreadableUser(property, found.getClass(), Objects.requireNonNullElse(e.getCause(), e));
                 return null;
             }

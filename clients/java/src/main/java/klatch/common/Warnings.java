@@ -21,15 +21,6 @@ public final class Warnings {
         this.log = log;
     }
 
-    public void notSerializable(String name, Throwable cause) {
-        once(
-                "serializable " + name,
-                "Session attribute \"%s\" is not serializable (%s). It stays in this JVM, "
-                        + "so other servers do not have it.",
-                name,
-                cause);
-    }
-
     public void unknownWebSockets() {
         once("websockets", "On this Tomcat, WebSockets may stay open after their session ends. Upgrade klatch's jar.");
     }

@@ -53,7 +53,7 @@ final class KlatchSessionRegistry implements SessionRegistry, HashingRegistry {
         var sessions = new ArrayList<SessionInformation>();
         for (UserSession listed : users.list(nameOf(principal))) {
             String sessionId =
-                    listed.isCurrent() && !onlyHashes.get() ? notes.current().getId() : listed.getId();
+                    listed.isCurrent() && !onlyHashes.get() ? notes.current().getId() : notes.listedId(listed.getId());
             UnaryOperator<String> note = notesOf(sessionId);
             var information = new Information(principal, sessionId, Date.from(listed.getLastAccess()), note);
             if (isRegistered(note) && (includeExpired || !information.isExpired())) {
@@ -162,12 +162,13 @@ final class KlatchSessionRegistry implements SessionRegistry, HashingRegistry {
 
         /**
          * Marks the session as expired, but does not delete it. Spring finds the mark in the session's next request,
-         * and runs its logout handlers, which also delete the remember-me cookie. If the session were simply deleted,
-         * that cookie would log the user in again.
+         * and runs its logout handlers. The remember-me cookie must end at once, because the session may time out
+         * before that request comes.
          */
         @Override
         public void expireNow() {
             write(getSessionId(), EXPIRED, "true");
+            notes.forgetDevice(notes.idOf(getSessionId()));
             super.expireNow();
         }
     }

@@ -98,8 +98,7 @@ final class Attribute {
 
     /**
      * Returns the random placeholder that klatch stores in place of a value that only this JVM has, because the value
-     * is not serializable or is {@link #excluded}. Other servers read the attribute as absent, but can remove it, as in
-     * a logout.
+     * is {@link #excluded}. Other servers read the attribute as absent, but can remove it, as in a logout.
      *
      * <p>A server discards its object when the stored placeholder changes. So assigning another such value keeps the
      * placeholder, and the other servers keep their own objects. But a value that is assigned after a removal gets a
@@ -217,7 +216,7 @@ final class Attribute {
 
     /**
      * Reports whether only this JVM has the value, while klatch stores a {@link #placeholder()} for it. That is the
-     * case if the value is not serializable, or if a setting such as sessionAttributeNameFilter forbids storing it.
+     * case if a setting such as sessionAttributeNameFilter forbids storing it.
      */
     boolean isLocal() {
         return value != null && encoding > 0 && isPlaceholder(encoded) && encoded.equals(stored);

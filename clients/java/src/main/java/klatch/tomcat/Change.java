@@ -43,7 +43,8 @@ final class Change {
         previousUser = state.user;
         user = userAfter(manager.users, state, changed);
 
-        fields.putAll(Identity.fields(state.storedKey, state.key, previousUser, user));
+        boolean rotatesGuest = view.exchange != null && view.exchange.credentials.rotatesGuest();
+        fields.putAll(Identity.fields(state.storedKey, state.key, previousUser, user, rotatesGuest));
         if (state.hasNewKey()) {
             put(Names.TIMEOUT, state.attribute(Names.TIMEOUT).encoded);
         }

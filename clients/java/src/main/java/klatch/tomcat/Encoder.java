@@ -163,8 +163,17 @@ final class Encoder {
 
     private void fail(String name, Throwable cause) {
         encoded.remove(name);
-        failures.put(
-                name, new KlatchException(500, "Cannot serialize session attribute \"" + name + "\": " + cause, cause));
+        String message = "Cannot serialize session attribute \"" + name + "\": " + cause;
+        if (!(cause instanceof ConcurrentModificationException) && !manager.users.isIdentifiedBy(name)) {
+            // Avoid backslashes where possible, because a properties file would swallow them.
+            String quoted =
+                    Names.unescape(name).replaceAll("[\\[\\]\\\\^]", "\\\\$0").replaceAll("[.$*+?(){}|]", "[$0]");
+            String filter = "(?!" + quoted + "$).*";
+            String setting = manager.nameOf("sessionAttributeNameFilter", "klatch.session-attribute-name-filter");
+            message += ". Make it serializable. If other servers can do without it, keep it in one JVM by setting "
+                    + setting + " to " + filter;
+        }
+        failures.put(name, new KlatchException(500, message, cause));
     }
 
     /**

@@ -4,8 +4,10 @@ import jakarta.servlet.AsyncContext;
 import jakarta.servlet.AsyncEvent;
 import jakarta.servlet.AsyncListener;
 import jakarta.servlet.RequestDispatcher;
+import jakarta.servlet.http.Cookie;
 import jakarta.servlet.http.HttpServletResponse;
 import java.io.IOException;
+import java.util.Arrays;
 import java.util.HashSet;
 import java.util.Objects;
 import java.util.Set;
@@ -19,6 +21,7 @@ import klatch.client.TraceContext;
 import klatch.common.Credentials;
 import klatch.common.Key;
 import klatch.common.Revision;
+import klatch.servlet.RememberedDevice;
 import klatch.servlet.Requests;
 import klatch.servlet.SessionLock;
 import org.apache.catalina.Session;
@@ -64,6 +67,9 @@ final class Exchange implements AsyncListener {
      * another thread may still be running, and must no longer look at those objects.
      */
     private volatile boolean closed;
+
+    /** The request's remember-me cookies. It is null if the request is {@link #ignored}, or has failed to load. */
+    volatile RememberedDevice device;
 
     private volatile StoredSession stored;
     private volatile KlatchException failure;
@@ -127,6 +133,8 @@ final class Exchange implements AsyncListener {
     boolean load() {
         if (ignored) {
             Compatibility.recycleSessionInfo(request);
+            manager.runInApplication(() ->
+                    showCookies(manager.rememberCookies.removeFrom(request.getCookies(), request.getServletContext())));
             return true;
         }
         long refusalsBefore = manager.lockWaiters.refusals();
@@ -137,6 +145,7 @@ final class Exchange implements AsyncListener {
                 }
             }
             followRequest();
+            manager.runInApplication(this::screenRememberCookies);
         } catch (RuntimeException e) {
             fail(e);
             if (locksPath && manager.lockWaiters.refusals() != refusalsBefore) {
@@ -148,6 +157,26 @@ final class Exchange implements AsyncListener {
             }
         }
         return failure == null;
+    }
+
+    private void screenRememberCookies() {
+        device = new RememberedDevice(manager.rememberCookies, request);
+        if (device.hasCookie()) {
+            String note = hasSession() ? (String) stored.session.getNote(RememberedDevice.NOTE) : null;
+            showCookies(device.screen(request.getCookies(), storedUser(), note, replacedByLogin));
+        }
+    }
+
+    /** Replaces the cookies that the application finds in the request. Null leaves them alone. */
+    private void showCookies(Cookie[] visible) {
+        if (visible != null) {
+            request.clearCookies();
+            Arrays.stream(visible).forEach(request::addCookie);
+        }
+    }
+
+    private String storedUser() {
+        return hasSession() ? stored.view.state.user : "";
     }
 
     private boolean load(Key key) {
@@ -179,11 +208,7 @@ final class Exchange implements AsyncListener {
         if (manager.ignoresUnreadable || manager.decoder.decodeAll(stored.view.state, stored.session)) {
             return false;
         }
-        // If this request's cookie is from before a recent login, do not delete the session. klatch could take that for
-        // a logout, and also end the logged-in session, which has a new cookie.
-        if (!stored.replaced) {
-            manager.runInApplication(stored.session::expire);
-        }
+        manager.runInApplication(stored.session::expire);
         credentials.forgetSession();
         return true;
     }
@@ -252,6 +277,7 @@ final class Exchange implements AsyncListener {
         if (stored != null) {
             stored.close(true);
         }
+        credentials.sessionCreated();
         stored = new StoredSession(session, this);
         stored.join();
     }
@@ -420,6 +446,7 @@ final class Exchange implements AsyncListener {
                     stored.save(last);
                 }
                 if (!response.isCommitted()) {
+                    linkRememberCookie(last);
                     setCookies();
                 }
             }));
@@ -427,6 +454,21 @@ final class Exchange implements AsyncListener {
             fail(e);
         } finally {
             setCurrent(outer);
+        }
+    }
+
+    private void linkRememberCookie(boolean last) {
+        if (device == null) {
+            return;
+        }
+        response.getHeaders("Set-Cookie").stream().filter(device::isSetBy).forEach(device::set);
+        if (stored != null && (stored.lostPage || stored.replaced)) {
+            return;
+        }
+        String note = device.link(hasSession() ? stored.view.state.storedKey : null, storedUser(), credentials.proof);
+        if (note != null) {
+            stored.session.setNote(RememberedDevice.NOTE, note);
+            stored.save(last);
         }
     }
 

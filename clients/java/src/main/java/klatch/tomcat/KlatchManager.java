@@ -18,9 +18,13 @@ import klatch.client.TraceContext;
 import klatch.common.ClusterLock;
 import klatch.common.Deserializer;
 import klatch.common.Key;
+import klatch.common.KnownIds;
+import klatch.common.Names;
 import klatch.common.UserAttributes;
+import klatch.common.UserIndex;
 import klatch.common.Warnings;
 import klatch.servlet.PathPrefixes;
+import klatch.servlet.RememberCookies;
 import org.apache.catalina.Container;
 import org.apache.catalina.LifecycleException;
 import org.apache.catalina.LifecycleState;
@@ -30,6 +34,7 @@ import org.apache.catalina.connector.CoyoteAdapter;
 import org.apache.catalina.connector.Request;
 import org.apache.catalina.session.ManagerBase;
 import org.apache.juli.logging.Log;
+import org.apache.tomcat.util.descriptor.web.LoginConfig;
 import org.apache.tomcat.util.threads.TaskThreadFactory;
 
 /**
@@ -55,6 +60,7 @@ public final class KlatchManager extends ManagerBase {
 
     final SessionCache cache = new SessionCache(this, sessions);
     final LockWaiters lockWaiters = new LockWaiters(this);
+    final KnownIds knownIds = new KnownIds();
     private final List<String> invalidAttributes = new ArrayList<>();
     private final ClientSettings clientSettings = new ClientSettings();
 
@@ -80,6 +86,8 @@ public final class KlatchManager extends ManagerBase {
     Decoder decoder;
     boolean ignoresUnreadable;
     UserAttributes users;
+    UserIndex userIndex;
+    RememberCookies rememberCookies;
     Warnings warnings;
     ConflictLog conflicts;
     CommitHook.Fields responseFields;
@@ -235,12 +243,20 @@ public final class KlatchManager extends ManagerBase {
             claimedName = Applications.nameOf(getContext(), firstSet(application));
             Applications.requireUnique(this, claimedName);
             logSuffix = " (application \"" + claimedName + "\" at " + Applications.locationOf(getContext()) + ")";
+            clientSettings.application = Names.ofUser(claimedName);
             client = new Client(clientSettings, this::logForClient);
         } catch (IllegalArgumentException e) {
             claimedName = null;
             throw new LifecycleException("klatch: " + e.getMessage(), e);
         }
-        client.tracing.start(getContext().getLoader().getClassLoader());
+        ClassLoader loader = getContext().getLoader().getClassLoader();
+        client.tracing.start(loader);
+        userIndex = new UserIndex(
+                client,
+                users,
+                () -> hasContainerLogin() || UserIndex.hasSecurityFramework(loader),
+                nameOf("userAttribute", "klatch.user-attribute"));
+        rememberCookies = new RememberCookies(client, claimedName, loader, warnings);
         Container host = getContext().getParent();
         secretSuffix = "-" + Key.hash(claimedName);
         listeners = new Listeners(this, "tomcat" + secretSuffix);
@@ -258,6 +274,18 @@ public final class KlatchManager extends ManagerBase {
             host.getPipeline().addValve(valve);
         }
         setState(LifecycleState.STARTING);
+    }
+
+    /** Reports whether web.xml declares a login, or the roles for one with request.login. */
+    private boolean hasContainerLogin() {
+        LoginConfig login = getContext().getLoginConfig();
+        String method = login == null ? null : login.getAuthMethod();
+        return (method != null && !method.equals("NONE")) || getContext().findSecurityRoles().length > 0;
+    }
+
+    /** Returns a setting's name as the application spells it: as an attribute of the Manager element, or a property. */
+    String nameOf(String attribute, String property) {
+        return framework.equals("tomcat") ? attribute : property;
     }
 
     private void applySettings() {

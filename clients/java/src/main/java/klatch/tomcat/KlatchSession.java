@@ -68,7 +68,7 @@ final class KlatchSession extends StandardSession {
     private int calls;
     /**
      * The valueUnbound events that {@link #unbindDropped} has yet to deliver. Each is for an object that only this JVM
-     * has, such as an unserializable one, and whose attribute another server has removed.
+     * has, and whose attribute another server has removed.
      */
     private final Queue<HttpSessionBindingEvent> toUnbind = new ConcurrentLinkedQueue<>();
 
@@ -77,7 +77,13 @@ final class KlatchSession extends StandardSession {
         klatch = manager;
         views = new Views(state);
         attributes = new Attributes();
-        facade = new StandardSessionFacade(this);
+        facade = new StandardSessionFacade(this) {
+            @Override
+            public String getId() {
+                klatch.knownIds.add(visibleState().key);
+                return super.getId();
+            }
+        };
         isValid = true;
     }
 
@@ -245,6 +251,10 @@ final class KlatchSession extends StandardSession {
         State old;
         synchronized (lock) {
             old = views.visibleState();
+            View caller = views.caller();
+            if (caller != null) {
+                caller.exchange.credentials.idChanged();
+            }
             replaceState(old, views.rotate(key));
         }
         tellChangedSessionId(key.cookie(), old.key.cookie(), true, true);
@@ -319,7 +329,7 @@ final class KlatchSession extends StandardSession {
         boolean excluded = value != null && !Names.isInternal(name) && exclude(Names.unescape(name), value);
         if (value != null && klatch.users.isIdentifiedBy(name)) {
             if (excluded) {
-                klatch.warnings.excludedUser(name);
+                klatch.users.excluded(name);
             } else if (!(value instanceof Serializable)) {
                 throw new IllegalArgumentException("Session attribute \"" + name + "\" names the user, so "
                         + value.getClass().getName() + " must be serializable");
@@ -352,7 +362,7 @@ final class KlatchSession extends StandardSession {
 
     /**
      * Calls sessionWillPassivate on the objects in memory, before this server forgets them. Values that klatch does not
-     * store, such as unserializable ones, are removed from the session, because no server could load them again.
+     * store, because a filter excludes them, are removed from the session, because no server could load them again.
      */
     @Override
     public void passivate() {

@@ -8,6 +8,8 @@ import klatch.client.Reply;
 import klatch.common.Key;
 import klatch.common.Names;
 import klatch.common.UserAliases;
+import klatch.servlet.RememberCookies;
+import klatch.servlet.RememberedDevice;
 import org.apache.catalina.Session;
 
 /**
@@ -58,6 +60,21 @@ public final class SessionNotes {
         return key == null ? null : key.id();
     }
 
+    /**
+     * Returns the ID under which to list another session than the calling request's own, given its hash. That is the
+     * hash itself, except for {@link klatch.common.KnownIds} outside a request.
+     */
+    public String listedId(String hash) {
+        return Exchange.current() == null ? manager.knownIds.idOrHash(hash) : hash;
+    }
+
+    /** Ends the remember-me cookie of the session with the given {@linkplain #idOf hashed ID}, if it has one. */
+    public void forgetDevice(String id) {
+        var note = (String) attributesOf(id).get(Names.INTERNAL + RememberedDevice.NOTE);
+        Exchange caller = Exchange.current();
+        RememberCookies.revokeNoted(manager.client, note, caller == null ? null : caller.device);
+    }
+
     /** Returns the user under whom klatch lists the session, or "". */
     public String userOf(Session session) {
         return ((KlatchSession) session).visibleState().user;
@@ -87,19 +104,20 @@ public final class SessionNotes {
      * session's idle timeout. The result is empty if the session has ended.
      */
     public Map<String, String> load(String id) {
-        var call = new Call("GET /v1/sessions/" + id + "?passive&consistency=latest", null);
-        Reply reply = manager.client.send(call.affinity(id));
-        if (reply.isGone()) {
-            return Map.of();
-        }
         String prefix = Names.INTERNAL + qualify("");
         var notes = new HashMap<String, String>();
-        Reply.object(reply.orThrow().json().get("attributes")).forEach((name, value) -> {
+        attributesOf(id).forEach((name, value) -> {
             if (name.startsWith(prefix)) {
                 notes.put(name.substring(prefix.length()), String.valueOf(value));
             }
         });
         return notes;
+    }
+
+    private Map<String, Object> attributesOf(String id) {
+        var call = new Call("GET /v1/sessions/" + id + "?passive&consistency=latest", null);
+        Reply reply = manager.client.send(call.affinity(id));
+        return reply.isGone() ? Map.of() : Reply.object(reply.orThrow().json().get("attributes"));
     }
 
     /**

@@ -62,8 +62,8 @@ final class State {
 
     /**
      * Returns a copy of this State that has only the stored values, without unsaved changes. The copy deserializes its
-     * own objects. It shares only the objects that {@linkplain Attribute#isLocal klatch does not store}, such as those
-     * that are not serializable.
+     * own objects. It shares only the objects that {@linkplain Attribute#isLocal klatch does not store}, because a
+     * filter excludes them.
      */
     State fork(Key newKey) {
         var fork = new State(newKey, storedKey);
@@ -240,15 +240,12 @@ final class State {
         if (lastRead < lastSaved) { // the store was rolled back
             lastSaved = 0;
         }
-        // If a login has replaced this session ID, later requests with the old ID must find that out. klatch says so in
-        // the body of its reply, and a 304 has no body. With version 0, they send no If-None-Match, and so get the
-        // body.
-        version = revision.isReplaced() ? 0 : lastRead;
+        version = lastRead;
         String previousUser = user;
         readMetadata(revision);
         if (!changes.isEmpty() && !previousUser.isEmpty() && !previousUser.equals(user)) {
             // Another server has logged the user out, or has logged another user in. That server could not see the
-            // values that exist only in this JVM, such as unserializable objects, so it may have left them in the
+            // values that exist only in this JVM, because a filter excludes them, so it may have left them in the
             // session. Remove them now, or the session's next user would get them.
             for (Attribute local : select(Attribute::isLocal)) {
                 attributes.put(local.name, new Attribute(local.name, local.stored));

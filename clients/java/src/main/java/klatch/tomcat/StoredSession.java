@@ -14,6 +14,7 @@ import klatch.client.Snapshot;
 import klatch.common.ClusterLock;
 import klatch.common.Credentials;
 import klatch.common.Key;
+import klatch.common.Names;
 import klatch.common.Revision;
 import klatch.common.Values;
 import klatch.tomcat.View.LockState;
@@ -59,8 +60,8 @@ final class StoredSession {
      */
     volatile boolean replaced;
     /**
-     * Whether the request is a GET or HEAD whose latest save klatch has dropped, because another request has logged in,
-     * logged out or held the lock. The response is still sent, but without session cookies.
+     * Whether klatch has {@linkplain Reply#isLostPage dropped} the latest save. The response is still sent, but without
+     * session cookies.
      */
     volatile boolean lostPage;
 
@@ -106,7 +107,8 @@ final class StoredSession {
     }
 
     /**
-     * Brings this server's copy of the session up to date from klatch, and reports whether the session exists.
+     * Brings this server's copy of the session up to date from klatch, and reports whether the session exists. It does
+     * not exist under an ID that a login has replaced, even if this server still has its old attributes.
      *
      * @param after the oldest version that klatch may return, such as the one in the browser's version cookie, or 0
      * @param locks whether to take the lock too
@@ -120,31 +122,19 @@ final class StoredSession {
         Reply reply = locks
                 ? requestLock(state.key, oldest)
                 : send(newRead(state.key).header("If-None-Match", etag).after(oldest));
-        if (reply.isError("session-replaced")) {
-            replaced = true;
-            // A login has replaced the request's session ID, and klatch does not lock a replaced ID. Give the request
-            // no session, instead of reading the session without the lock. A request with the old ID can still read a
-            // credit balance, but cannot save a debit. A visitor could thus spend that balance again and again.
+        replaced = reply.isError("session-replaced") || Revision.of(reply).isReplaced();
+        if (replaced || reply.isGone()) {
             return false;
         }
-        replaced = Revision.of(reply).isReplaced();
-        if (reply.isGone()) {
-            return false;
-        }
-        credentials.update(reply.orThrow());
+        reply.orThrow();
         if (locks) {
             takeLock(reply);
         }
         if (reply.status() != 304 && !refresh(Revision.of(reply), newest)) {
             return false;
         }
+        credentials.update(reply);
         synchronized (session.lock) {
-            if (replaced) {
-                // This request has arrived with the old ID after a login, so klatch will refuse its changes. Give the
-                // request its own copy of the attributes. If it shared their objects with a request that began before
-                // the login, that earlier request's save could store this request's changes.
-                view.state = state.fork(state.key);
-            }
             if (locks) {
                 view.holdLock();
             }
@@ -175,7 +165,7 @@ final class StoredSession {
                 // this server's copy may lack another server's change that the reply has. So read again, to get both.
                 Reply reply = send(state.key.inspection("").after(state.newest()));
                 replaced = Revision.of(reply).isReplaced();
-                if (reply.isGone()) {
+                if (replaced || reply.isGone()) {
                     return false;
                 }
                 session.refresh(state, Revision.of(reply.orThrow()));
@@ -608,7 +598,7 @@ final class StoredSession {
         if (!credentials.replacesDeadCookie(change.user)) {
             return null;
         }
-        return describe(Snapshot.empty()).withStatus(view.exchange.status());
+        return describe(Snapshot.empty(Set.of(Names.TIMEOUT))).withStatus(view.exchange.status());
     }
 
     private Snapshot describe(Snapshot snapshot) {
@@ -742,7 +732,7 @@ final class StoredSession {
             if (!hasChanges()) {
                 return;
             }
-            boolean exists = view.state.storedKey == null || (load(0, false) && !replaced);
+            boolean exists = view.state.storedKey == null || load(0, false);
             if (exists && trySave(true, true, Form.VERSION) != Outcome.DONE) {
                 synchronized (session.lock) {
                     view.postpone();

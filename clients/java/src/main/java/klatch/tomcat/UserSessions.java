@@ -5,19 +5,18 @@ import java.time.Instant;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
-import java.util.UUID;
 import klatch.client.Call;
 import klatch.client.KlatchException;
-import klatch.client.Reply;
 import klatch.common.Key;
-import klatch.common.Names;
+import klatch.common.UserIndex;
 import org.apache.catalina.Globals;
 import org.apache.catalina.Manager;
 import org.apache.catalina.WebResourceRoot;
 
 /**
- * Lists and ends a user's sessions, on all servers and in all applications of the tenant. In Spring Boot, this is a
- * bean. The methods are thread-safe, and throw {@link KlatchException} if the cluster does not serve the call.
+ * Lists and ends a user's sessions, on all servers of this application. In Spring Boot, this is a bean. The methods are
+ * thread-safe, and throw {@link KlatchException} if the cluster does not serve the call. They throw
+ * IllegalStateException if klatch has no way to tell whose sessions the application has.
  */
 public final class UserSessions {
     private final KlatchManager manager;
@@ -46,11 +45,10 @@ public final class UserSessions {
      * login's response begins.
      */
     public List<UserSession> list(String user) {
-        Reply reply = send(new Call("GET " + Names.sessionsPath(user), null).affinity(user));
+
         String current = currentId();
         var sessions = new ArrayList<UserSession>();
-        for (Object item : (List<?>) reply.json().get("sessions")) {
-            Map<String, Object> fields = Reply.object(item);
+        for (Map<String, Object> fields : index().list(user)) {
             String id = (String) fields.get("id");
             Instant login = Instant.parse((String) fields.get("bound"));
             Instant lastAccess = Instant.parse((String) fields.get("lastAccess"));
@@ -67,30 +65,26 @@ public final class UserSessions {
         if (list(user).stream().noneMatch(session -> session.getId().equals(id))) {
             return false;
         }
-        send(new Call("DELETE /v1/sessions/" + id + "?confirm", null)
-                .affinity(user)
-                .logout());
+        var call = new Call("DELETE /v1/sessions/" + id + "?confirm", null);
+        manager.client.send(call.affinity(user).logout()).orThrow();
         return true;
     }
 
     /**
-     * Ends all of the user's sessions, including that of the calling request. To keep the caller logged in, as after a
-     * password change, call {@code request.changeSessionId()} after this method, in the same request.
+     * Ends all of the user's sessions and remember-me cookies, including those of the calling request. To keep the
+     * caller logged in, as after a password change, call {@code request.changeSessionId()} after this method, in the
+     * same request.
      */
     public void endAll(String user) {
-        send(new Call("DELETE " + Names.sessionsPath(user) + "?confirm", null)
-                .header("Idempotency-Key", UUID.randomUUID())
-                .header("Klatch-Proof", Exchange.currentProof())
-                .affinity(user)
-                .logout());
+        index().revoke(user, Exchange.currentProof());
     }
 
-    private Reply send(Call call) {
+    private UserIndex index() {
         if (!manager.getState().isAvailable()) {
             throw new IllegalStateException(
                     "klatch is not running. In a test without Tomcat, set klatch.enabled=false");
         }
-        return manager.client.send(call).orThrow();
+        return manager.userIndex;
     }
 
     private static String currentId() {

@@ -587,7 +587,7 @@ final class View {
                 } else if (failure == null) {
                     attribute.setEncoded(number, encoder.encoded.get(attribute.name), users.get(attribute.name));
                 } else if (!isCausedByOverlap(failure, attribute, number)) {
-                    warnings.add(handleFailure(failure, attribute, number));
+                    warnings.add(handleFailure(failure, attribute));
                 }
             }
             changed = hasChanges();
@@ -605,11 +605,10 @@ final class View {
     }
 
     /**
-     * Handles an object that could not be serialized. Normally the object stays in this JVM, and the returned Runnable
-     * logs a warning. If the request must fail instead, as when web.xml has {@code <distributable/>}, this method
-     * throws the failure.
+     * Throws the failure to serialize an object, unless a later save can make up for it. In that case, the returned
+     * Runnable logs a warning.
      */
-    private Runnable handleFailure(KlatchException failure, Attribute attribute, long number) {
+    private Runnable handleFailure(KlatchException failure, Attribute attribute) {
         if (manager.users.isIdentifiedBy(attribute.name)) {
             throw failure;
         }
@@ -621,11 +620,7 @@ final class View {
             attribute.changedInBackground = true;
             return () -> manager.warnings.busy(attribute.name);
         }
-        if (busy || manager.getContext().getDistributable()) {
-            throw failure;
-        }
-        attribute.setEncoded(number, attribute.placeholder(), "");
-        return () -> manager.warnings.notSerializable(attribute.name, failure.getCause());
+        throw failure;
     }
 
     /**

@@ -113,7 +113,9 @@ class DiscoveryTest extends FakeCluster {
         assertEquals(1, log.size(), log.toString());
         foreign.probeStatus = 200;
         awaitProbes(foreign);
-        String error = "klatch: x-a .* and y-c .* different clusters.*";
+        String error = "klatch: (x-. .* and y-c|y-c .* and x-.) .* different clusters.*";
+        await(() -> log.stream().anyMatch(line -> line.matches(error)));
+        awaitProbes(foreign);
         assertEquals(1, log.stream().filter(line -> line.matches(error)).count(), log.toString());
     }
 

@@ -206,8 +206,8 @@ class AttributesTest extends ClusterFixture {
     }
 
     @ParameterizedTest
-    @ValueSource(strings = {"colors", "nested", "local", "refusing", "bottomless"})
-    void valueThatCannotBeStoredStaysInThisJvm(String name) throws Exception {
+    @ValueSource(strings = {"colors.dark", "nested", "refusing", "bottomless"})
+    void valueThatCannotBeStoredFailsUnlessTheAdvisedFilterExcludesIt(String name) throws Exception {
         Object value =
                 switch (name) {
                     case "nested" -> new ArrayList<>(List.of(new Object()));
@@ -216,6 +216,21 @@ class AttributesTest extends ClusterFixture {
                     default -> new Object();
                 };
         browser.set(a, name, "stored");
+        var page = browser.visit(a, (request, response) -> {
+            request.getSession().setAttribute("user", "admitted");
+            request.getSession().setAttribute(name, value);
+        });
+        assertEquals(500, page.status());
+        for (Server server : List.of(a, b)) {
+            assertNull(browser.get(server, "user"));
+            assertEquals("stored", browser.get(server, name));
+        }
+
+        String error = LOG.stream()
+                .filter(line -> line.contains("attribute \"" + name + '"'))
+                .findAny()
+                .orElseThrow();
+        a.manager.setSessionAttributeNameFilter(error.replaceAll(".* sessionAttributeNameFilter to (\\S+) .*", "$1"));
         browser.set(a, name, value);
         browser.set(b, "x", 1);
         browser.send("GET", a.url + "/locked", (request, response) -> request.changeSessionId());
@@ -223,7 +238,6 @@ class AttributesTest extends ClusterFixture {
         a.manager.processExpires();
         assertSame(value, browser.get(a, name));
         assertNull(browser.get(b, name));
-        assertEquals(name.equals("local") ? 0 : 1, logged('"' + name + "\" is not serializable"));
     }
 
     static final class Refusing implements Serializable {
@@ -235,6 +249,7 @@ class AttributesTest extends ClusterFixture {
     @AfterEach
     void restoreTheContext() {
         a.manager.getContext().setDistributable(false);
+        a.manager.setSessionAttributeNameFilter("(?!local).*");
     }
 
     private static Object nested(int depth) {

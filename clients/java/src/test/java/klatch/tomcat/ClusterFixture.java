@@ -25,6 +25,7 @@ import klatch.client.Call;
 import klatch.client.Client;
 import klatch.client.ClientSettings;
 import klatch.client.ConflictLog;
+import klatch.common.Names;
 import org.apache.catalina.LifecycleException;
 import org.apache.catalina.util.ServerInfo;
 import org.junit.jupiter.api.AfterAll;
@@ -145,6 +146,15 @@ abstract class ClusterFixture {
 
     static String api(String method, String path) throws IOException {
         return new Browser().send(method, node + path, NOTHING).body();
+    }
+
+    /** Returns the hashes of a user's sessions in all applications. */
+    static List<String> sessionsOf(String user) throws IOException {
+        return Pattern.compile("\"id\":\"([^\"]+)")
+                .matcher(api("GET", Names.sessionsPath(user)))
+                .results()
+                .map(id -> id.group(1))
+                .toList();
     }
 
     String id(Server server) throws IOException {

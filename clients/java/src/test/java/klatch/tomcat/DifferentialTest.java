@@ -54,6 +54,7 @@ class DifferentialTest extends ClusterFixture {
         manager.setTimeout(60);
         manager.setLockPaths("/locked");
         manager.setUserAttribute("user");
+        manager.setSessionAttributeValueClassNameFilter("(?!.*Trace.Local$).*");
         return manager;
     }
 }

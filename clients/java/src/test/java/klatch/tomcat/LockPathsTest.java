@@ -271,17 +271,19 @@ class LockPathsTest extends ClusterFixture {
         assertEquals(List.of("next"), browser.get(a, "list"));
     }
 
-    /** The browser discards the response to the first click, so the second has the old cookie. */
+    /** The second click arrives after the login, with the old cookie. Tomcat's own manager also responds with 408. */
     @ParameterizedTest
-    @CsvSource({"/j_security_check, true, ann", "/j_security_check, false, ann", "/locked/j_security_check, false, null"
-    })
-    void doubleClickLogsInOnlyOnAnExemptPath(String path, boolean sameServer, String user) throws Exception {
+    @CsvSource({"/j_security_check, true", "/j_security_check, false", "/locked/j_security_check, false"})
+    void lateClickLeavesTheLoginAlone(String path, boolean sameServer) throws Exception {
         Server second = sameServer ? a : b;
         Server.Handler print = (request, response) -> response.getWriter().print(request.getRemoteUser());
         String login = path + "?j_username=ann&j_password=secret";
         browser.send("GET", a.url + "/private", print);
-        assertEquals(303, browser.copy().send("POST", a.url + login, print).status());
-        browser.send("POST", second.url + login, print);
-        assertEquals(user, browser.send("GET", a.url + "/private", print).body());
+        Browser late = browser.copy();
+        assertEquals(303, browser.send("POST", a.url + login, print).status());
+        Browser.Page page = late.send("POST", second.url + login, print);
+        assertEquals(408, page.status());
+        assertEquals(List.of(), page.setCookies());
+        assertEquals("ann", browser.send("GET", a.url + "/private", print).body());
     }
 }

@@ -348,13 +348,13 @@ class SharedObjectsTest extends ClusterFixture {
         var pair = new Pair();
         var handle = new Object();
         browser.set(a, "pair", pair);
-        browser.set(a, "handle", handle);
+        browser.set(a, "local handle", handle);
         HttpSession before = browser.ask(a, HttpServletRequest::getSession);
-        var other = browser.hold(a, session -> session.getAttribute("handle"), session -> {});
+        var other = browser.hold(a, session -> session.getAttribute("local handle"), session -> {});
         browser.visit(a, (request, response) -> request.login("ann", "secret"));
         assertEquals(200, other.call().status());
         assertSame(before, browser.ask(a, HttpServletRequest::getSession));
         assertSame(pair, browser.get(a, "pair"));
-        assertSame(handle, browser.get(a, "handle"));
+        assertSame(handle, browser.get(a, "local handle"));
     }
 }

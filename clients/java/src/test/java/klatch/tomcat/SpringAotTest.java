@@ -63,9 +63,9 @@ class SpringAotTest extends ClusterFixture {
         assertRefused("klatch.user-attribute", nodes, "--klatch.user-attribute=account");
     }
 
-    private void assertStoredSessions(int want, Result run) {
+    private void assertStoredSessions(int want, Result run) throws Exception {
         assertEquals(0, run.status, run.output);
-        assertEquals(want, new UserSessions(a.manager).list(user).size(), run.output);
+        assertEquals(want, sessionsOf(user).size(), run.output);
     }
 
     private void assertRefused(String reason, String... properties) throws Exception {

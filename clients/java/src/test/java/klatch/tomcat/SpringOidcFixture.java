@@ -14,6 +14,7 @@ import com.nimbusds.jose.jwk.JWKSet;
 import com.nimbusds.jose.jwk.RSAKey;
 import com.nimbusds.jose.jwk.gen.RSAKeyGenerator;
 import jakarta.servlet.http.HttpServletRequest;
+import java.io.IOException;
 import java.time.Instant;
 import java.util.ArrayList;
 import java.util.HashMap;
@@ -212,8 +213,8 @@ abstract class SpringOidcFixture extends ClusterFixture {
     }
 
     /** Returns the API's path for the user's first session. */
-    String sessionPath() {
-        return "/v1/sessions/" + new UserSessions(a.manager).list(user).get(0).getId();
+    String sessionPath() throws IOException {
+        return "/v1/sessions/" + sessionsOf(user).get(0);
     }
 
     /** Returns the API's path for the alias of the provider's session on the phone. */

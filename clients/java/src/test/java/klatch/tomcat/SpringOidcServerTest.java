@@ -115,7 +115,7 @@ class SpringOidcServerTest extends ClusterFixture {
             assertEquals(user, server.get(phone, "/user"));
         }
         assertEquals(302, logOut(phone, SERVERS.get(ending), phonesToken));
-        assertEquals(List.of(), new UserSessions(a.manager).list(user));
+        assertEquals(List.of(), sessionsOf(user));
         assertEquals(302, logOut(phone, SERVERS.get(ending), phonesToken), "without a session");
     }
 

@@ -1,5 +1,6 @@
 package klatch.tomcat;
 
+import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -9,14 +10,14 @@ import java.io.IOException;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.Callable;
+import java.util.concurrent.atomic.AtomicReference;
 import klatch.client.Call;
+import klatch.client.Client;
 import klatch.servlet.SessionLock;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.params.ParameterizedTest;
-import org.junit.jupiter.params.provider.CsvSource;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Import;
@@ -36,6 +37,9 @@ class SpringRacesTest extends ClusterFixture {
     /** This one has Spring MVC at /api. */
     private static Boot mounted;
 
+    /** Runs once, while the next login checks its password. */
+    private static final AtomicReference<Callable<?>> DURING_LOGIN = new AtomicReference<>();
+
     @RestController
     @Import(SpringTest.Cart.class)
     static class Shop {
@@ -49,7 +53,13 @@ class SpringRacesTest extends ClusterFixture {
 
         @Bean
         UserDetailsService users() {
-            return new SpringTest.Shop().users();
+            return name -> {
+                Callable<?> step = DURING_LOGIN.getAndSet(null);
+                if (step != null) {
+                    assertDoesNotThrow(step::call);
+                }
+                return new SpringTest.Shop().users().loadUserByUsername(name);
+            };
         }
 
         @GetMapping("/csrf")
@@ -65,8 +75,9 @@ class SpringRacesTest extends ClusterFixture {
         @GetMapping("/race/{item}")
         void race(HttpSession session) {
             session.setAttribute("item", session.getAttribute("item") + "+");
-            a.manager.client.send(
-                    new Call("POST /v1/session/save", session.getId()).change(Map.of(), Map.of("item", 1)));
+            try (Client other = client(node, 60)) {
+                other.send(new Call("POST /v1/session/save", session.getId()).change(Map.of(), Map.of("item", 1)));
+            }
         }
 
         @GetMapping("/forward")
@@ -95,30 +106,14 @@ class SpringRacesTest extends ClusterFixture {
         return "/login?username=ann&password=secret&_csrf=" + shop.get(browser, "/csrf");
     }
 
-    /** The browser discards the response to the first click, so the second has the old cookie. */
-    @ParameterizedTest
-    @CsvSource({"false, nobody", "true, ann"})
-    void doubleClickLogsInOnlyOnAnExemptPath(boolean exempt, String user) throws Exception {
-        restart((KlatchManager) shop.manager(), manager -> manager.setNoLockPaths(exempt ? "/login" : null));
+    /** The second click has begun when the first logs in. The browser discards the response to the first. */
+    @Test
+    void doubleClickLogsInOnAnExemptPath() throws Exception {
         String login = loginForm();
         Browser first = browser.copy();
-        shop.send(first, "POST", login);
-        assertEquals("ann", shop.get(first, "/user"));
-        shop.send(browser, "POST", login);
-        assertEquals(user, shop.get(browser, "/user"));
-    }
-
-    @Test
-    void simultaneousClicksLogIn() throws Exception {
-        for (int i = 0; i < 20; i++) {
-            browser.cookies.clear();
-            String login = loginForm();
-            Browser first = browser.copy();
-            var click = Browser.inBackground(() -> shop.send(first, "POST", login));
-            var page = shop.send(browser, "POST", login);
-            click.get();
-            assertEquals("ann", shop.get(browser, "/user"), page::toString);
-        }
+        DURING_LOGIN.set(() -> shop.send(first, "POST", login));
+        assertEquals(302, shop.send(browser, "POST", login).status());
+        assertEquals("ann", shop.get(browser, "/user"));
     }
 
     @Test

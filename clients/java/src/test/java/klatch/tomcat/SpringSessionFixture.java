@@ -512,11 +512,12 @@ abstract class SpringSessionFixture extends ClusterFixture {
         });
         assertEquals(Map.of(), browser.cookies);
         assertEquals(user, read(browser, USER));
-        String stored = api("GET", "/v1/sessions/" + onlyHash());
+        String hash = sessionsOf(user).get(0);
+        String stored = api("GET", "/v1/sessions/" + hash);
         assertTrue(stored.contains(user), stored);
         assertFalse(stored.contains(browser.headers.get("X-Auth-Token")), stored);
         assertFalse(stored.contains("\"listener\""), "nothing listens in this application");
-        browser.headers.put("X-Auth-Token", onlyHash());
+        browser.headers.put("X-Auth-Token", hash);
         assertNull(read(browser, USER));
     }
 

@@ -1,6 +1,7 @@
 package klatch.tomcat;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertSame;
 
 import java.math.BigDecimal;
@@ -47,5 +48,8 @@ class StoredFormatTest extends ClusterFixture {
         assertEquals(VALUES, got);
         assertSame(got.get("cart"), ((List<?>) got.get("order")).get(0));
         assertEquals("ann FORM", browser.ask(a, request -> request.getRemoteUser() + " " + request.getAuthType()));
+
+        new UserSessions(b.manager).endAll("ann");
+        assertNull(browser.ask(a, request -> request.getSession(false)));
     }
 }

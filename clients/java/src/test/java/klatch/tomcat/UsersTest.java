@@ -122,9 +122,9 @@ public class UsersTest extends ClusterFixture {
     @Test
     void nextUserGetsNoLocalValues() throws Exception {
         browser.set(a, "user", "kim");
-        browser.set(a, "account", new Object());
+        browser.set(a, "local account", new Object());
         browser.set(b, "user", "lee");
-        assertNull(browser.get(a, "account"));
+        assertNull(browser.get(a, "local account"));
     }
 
     public static final class Echo extends Endpoint {
@@ -239,9 +239,9 @@ public class UsersTest extends ClusterFixture {
         }
     }
 
-    @ParameterizedTest
-    @ValueSource(strings = {"login", "local login"}) // the manager's filter excludes the second
-    void removalReachesTheServerThatHasTheOnlyObject(String name) throws Exception {
+    @Test
+    void removalReachesTheServerThatHasTheOnlyObject() throws Exception {
+        String name = "local login"; // the manager's filter excludes it
         Consumer<HttpSession> logOut = session -> session.removeAttribute(name);
         Consumer<HttpSession> logIn = session -> session.setAttribute(name, new Login());
         for (var requests : List.of(List.of(logOut), List.of(logOut, logIn), List.of(logOut.andThen(logIn)))) {
@@ -261,13 +261,13 @@ public class UsersTest extends ClusterFixture {
     void eachServerKeepsItsOwnObjectUntilARemoval() throws Exception {
         var first = new Login();
         var second = new Login();
-        browser.set(a, "helper", first);
+        browser.set(a, "local helper", first);
         browser.change(b, session -> assertFalse(session.getAttributeNames().hasMoreElements()));
-        browser.set(b, "helper", second);
-        assertSame(first, browser.get(a, "helper"));
-        assertSame(second, browser.get(b, "helper"));
+        browser.set(b, "local helper", second);
+        assertSame(first, browser.get(a, "local helper"));
+        assertSame(second, browser.get(b, "local helper"));
         restart(b.manager, manager -> {});
         assertEquals(1, second.unbound.get());
-        assertSame(first, browser.get(a, "helper"));
+        assertSame(first, browser.get(a, "local helper"));
     }
 }

@@ -5,7 +5,7 @@ import jakarta.servlet.SessionCookieConfig;
 import java.util.Optional;
 import klatch.spring.RegistryCheck;
 import org.springframework.beans.factory.ObjectProvider;
-import org.springframework.context.ApplicationListener;
+import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Condition;
 import org.springframework.context.annotation.ConditionContext;
@@ -29,6 +29,7 @@ import org.springframework.util.ClassUtils;
 @Import({
     Compatibility.class,
     Sessions.class,
+    WebSockets.class,
     ServletListeners.class,
     Registries.Servlets.class,
     Registries.OidcServlets.class,
@@ -56,8 +57,8 @@ public class KlatchHttpSessionConfiguration {
 
     @Bean
     @Conditional(HasWebSockets.class)
-    ApplicationListener<?> klatchWebSockets(Sessions sessions) {
-        return new WebSockets(sessions);
+    static BeanPostProcessor klatchServletSockets(ObjectProvider<WebSockets> sockets) {
+        return new ServletSockets(sockets);
     }
 
     /**
@@ -93,7 +94,8 @@ public class KlatchHttpSessionConfiguration {
     static final class HasWebSockets implements Condition {
         @Override
         public boolean matches(ConditionContext context, AnnotatedTypeMetadata metadata) {
-            return isPresent("org.springframework.web.socket.WebSocketSession");
+            return isPresent("org.springframework.web.socket.WebSocketSession")
+                    && isPresent("org.springframework.web.servlet.HandlerMapping");
         }
     }
 }

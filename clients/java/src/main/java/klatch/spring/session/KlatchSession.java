@@ -54,6 +54,7 @@ public final class KlatchSession implements Session {
         Assert.state(key.secret() != null, "A listed session cannot get a new ID");
         key = sessions.newKey();
         hasChangedId = true;
+        stored.visit.idChanged();
         return getId();
     }
 

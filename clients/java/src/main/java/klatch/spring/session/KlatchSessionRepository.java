@@ -55,11 +55,25 @@ public class KlatchSessionRepository implements FindByIndexNameSessionRepository
     /**
      * Returns a user's sessions in this application, oldest first. Only PRINCIPAL_NAME_INDEX_NAME is supported, and any
      * other index finds nothing. The map's key is the session's ID for the calling request's own session. For all other
-     * sessions, the key is a hash of the ID, because klatch does not store the IDs themselves.
+     * sessions, the key is a hash of the ID, because klatch does not store the IDs themselves. Outside a request, a
+     * session whose ID the application's code has asked for on this server in the last minute is listed with that ID.
+     *
+     * @throws IllegalStateException if klatch has no way to tell whose sessions the application has
      */
     @Override
     public Map<String, KlatchSession> findByIndexNameAndIndexValue(String indexName, String indexValue) {
         return sessions.findByIndex(indexName, indexValue, sessions.current.get());
+    }
+
+    /**
+     * Ends all of a user's sessions in this application, including the caller's, and all remember-me cookies. Unlike
+     * deleting the listed sessions, that also reaches a remembered device whose session has expired.
+     *
+     * @throws IllegalStateException if klatch has no way to tell whose sessions the application has
+     */
+    public void deleteByPrincipalName(String user) {
+        Visit caller = sessions.current.get();
+        sessions.userIndex.revoke(user, caller == null ? null : caller.credentials.proof);
     }
 
     /**

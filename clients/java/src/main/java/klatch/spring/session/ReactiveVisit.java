@@ -73,7 +73,7 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
                 super.beforeCommit(() -> Mono.defer(() -> commit(save, ids)));
             }
         }));
-        return opened.map(springSession -> new WriteAwareWebSession(springSession, session.attributes));
+        return opened.map(springSession -> new WriteAwareWebSession(springSession, session));
     }
 
     private Mono<Void> commit(Supplier<? extends Mono<Void>> save, DeferredIds ids) {
@@ -211,6 +211,14 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
                 () -> session.stored.logsOut() ? workers.run(() -> sessions.save(session, NO_STATUS)) : Mono.empty());
     }
 
+    /** A page's change of ID is no login here, because Spring Security makes one whenever it stores a CSRF token. */
+    @Override
+    void idChanged() {
+        if (!List.of("GET", "HEAD").contains(method())) {
+            super.idChanged();
+        }
+    }
+
     @Override
     String method() {
         return exchange.getRequest().getMethod().name();
@@ -270,7 +278,10 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
         }
 
         void send() {
-            if (isLostPage()) {
+            // WebFlux deletes a cookie that has led to no session. If a login has just replaced that cookie, the
+            // browser would lose the login's cookie instead.
+            boolean deletesLogin = overtaken && expired && !hasEnded();
+            if (isLostPage() || deletesLogin) {
                 return;
             }
             if (expired || hasEnded()) {

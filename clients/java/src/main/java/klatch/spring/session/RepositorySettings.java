@@ -5,6 +5,7 @@ import java.util.List;
 import java.util.Objects;
 import java.util.function.UnaryOperator;
 import klatch.client.ClientSettings;
+import klatch.common.Names;
 import org.springframework.context.ApplicationContext;
 import org.springframework.core.convert.support.DefaultConversionService;
 import org.springframework.core.env.Environment;
@@ -113,7 +114,9 @@ final class RepositorySettings {
     }
 
     ClientSettings client() {
-        return ClientSettings.of(this::get);
+        ClientSettings client = ClientSettings.of(this::get);
+        client.application = Names.ofUser(application());
+        return client;
     }
 
     private String text(String name) {

@@ -2,6 +2,8 @@ package klatch.spring.session;
 
 import java.util.Set;
 import java.util.function.Function;
+import klatch.servlet.RememberCookies;
+import klatch.servlet.RememberedDevice;
 import klatch.spring.HashingRegistry;
 import org.springframework.session.security.SpringSessionBackedSessionRegistry;
 
@@ -21,6 +23,18 @@ final class ServletRegistry extends SpringSessionBackedSessionRegistry<KlatchSes
             @Override
             public KlatchSession findById(String id) {
                 return sessions.findByIdOrHash(id, sessions.current.get());
+            }
+
+            /**
+             * Saves the mark of expireNow, which is the registry's only change. The remember-me cookie must end at
+             * once, because the session may time out before Spring finds the mark.
+             */
+            @Override
+            public void save(KlatchSession session) {
+                super.save(session);
+                Visit caller = sessions.current.get();
+                RememberedDevice device = caller instanceof ServletVisit ? ((ServletVisit) caller).device : null;
+                RememberCookies.revokeNoted(sessions.client, session.stored.text(RememberedDevice.NOTE), device);
             }
         });
         this.sessions = sessions;
@@ -59,7 +73,7 @@ final class ServletRegistry extends SpringSessionBackedSessionRegistry<KlatchSes
     @Override
     public <T> T withHashes(String sessionId, Function<String, T> function) {
         Visit visit = sessions.current.get();
-        sessions.current.remove();
+        sessions.current.set(new Visit(sessions));
         try {
             return function.apply(sessions.keyOf(sessionId).id());
         } finally {

@@ -16,6 +16,7 @@ import java.util.concurrent.locks.ReentrantLock;
 import java.util.stream.Stream;
 import klatch.client.KlatchException;
 import klatch.client.Snapshot;
+import klatch.servlet.RememberedDevice;
 import klatch.servlet.Requests;
 import klatch.servlet.SessionLock;
 import org.springframework.session.SessionRepository;
@@ -36,6 +37,7 @@ final class ServletVisit extends Visit
     private final String method;
     private final String path;
     private final boolean locksPath;
+    final RememberedDevice device;
     /** Held during a locked block, so that the blocks on several threads of this request run one at a time. */
     private final ReentrantLock turn = new ReentrantLock();
     /**
@@ -61,8 +63,10 @@ final class ServletVisit extends Visit
             HttpServletRequest request,
             HttpServletResponse response,
             String path,
-            boolean locksPath) {
+            boolean locksPath,
+            RememberedDevice device) {
         super(sessions);
+        this.device = device;
         this.resolver = resolver;
         this.request = request;
         this.response = response;
@@ -90,7 +94,7 @@ final class ServletVisit extends Visit
      */
     synchronized HttpSession wrap(HttpSession springSession) {
         if (wrapper == null || wrapper.delegate != springSession) {
-            wrapper = new ServletWrappers.WriteAware(springSession, session.attributes);
+            wrapper = new ServletWrappers.WriteAware(springSession, session);
         }
         return wrapper;
     }
@@ -114,12 +118,30 @@ final class ServletVisit extends Visit
     public void save(KlatchSession own) {
         finishing |= hasLock() && Requests.isStreamOrDownload(response);
         run(() -> own.stored.save(response.getStatus(), finishing && !turn.isLocked()));
+        if (!isCommitted() && !isLostPage() && !own.stored.replaced) {
+            run(() -> linkRememberCookie(own));
+        }
         if (hasEnded() && !isCommitted()) {
             // A save can end the session, as when the node cannot store a logout. Delete the cookie here, because
             // Spring does so only after invalidate().
             expireSession(request, response);
         }
         sendVersion();
+    }
+
+    private void linkRememberCookie(KlatchSession own) {
+        String note = device.link(own.isExpired() ? null : own.stored.key, own.stored.user(), credentials.proof);
+        if (note != null) {
+            own.setAttribute(RememberedDevice.NOTE, note);
+            own.stored.save(response.getStatus(), false);
+        }
+    }
+
+    /** Returns the request's cookies, without the value of a remember-me cookie that has been revoked. */
+    Cookie[] screen(Cookie[] cookies) {
+        return super.call(() -> session == null || hasEnded()
+                ? device.screen(cookies, "", null, overtaken)
+                : device.screen(cookies, session.stored.user(), session.stored.text(RememberedDevice.NOTE), overtaken));
     }
 
     @Override
@@ -231,6 +253,9 @@ final class ServletVisit extends Visit
     }
 
     private void close() {
+        if (session == null && failure == null) {
+            device.warnIfUnlinked();
+        }
         closed = true;
         finishing = true;
         unlockIfFinished();

@@ -44,6 +44,24 @@ final class ServletWrappers {
         }
 
         @Override
+        public String getRequestedSessionId() {
+            String id = super.getRequestedSessionId();
+            if (visit.owns(id)) {
+                visit.sessions.knownIds.add(visit.session.key);
+            }
+            return id;
+        }
+
+        @Override
+        public Cookie[] getCookies() {
+            if (!visit.device.hasCookie()) {
+                return super.getCookies();
+            }
+            super.getSession(false); // loads the session, which may vouch for the remember-me cookie
+            return visit.screen(super.getCookies());
+        }
+
+        @Override
         public AsyncContext startAsync() {
             return visit.follow(super.startAsync());
         }
@@ -59,11 +77,37 @@ final class ServletWrappers {
      * be sent, so that an exception handler cannot turn klatch's 409 or 503 into another status.
      */
     static final class Response extends HttpServletResponseWrapper {
-        private final Visit visit;
+        private final ServletVisit visit;
 
-        Response(HttpServletResponse response, Visit visit) {
+        Response(HttpServletResponse response, ServletVisit visit) {
             super(response);
             this.visit = visit;
+        }
+
+        @Override
+        public void addCookie(Cookie cookie) {
+            if (visit.device.isSetBy(cookie)) {
+                visit.run(() -> visit.device.set(cookie));
+            }
+            super.addCookie(cookie);
+        }
+
+        @Override
+        public void addHeader(String name, String value) {
+            noteHeader(name, value);
+            super.addHeader(name, value);
+        }
+
+        @Override
+        public void setHeader(String name, String value) {
+            noteHeader(name, value);
+            super.setHeader(name, value);
+        }
+
+        private void noteHeader(String name, String value) {
+            if ("Set-Cookie".equalsIgnoreCase(name) && value != null && visit.device.isSetBy(value)) {
+                visit.run(() -> visit.device.set(value));
+            }
         }
 
         @Override
@@ -79,12 +123,14 @@ final class ServletWrappers {
         @Override
         public void sendError(int status) throws IOException {
             visit.throwIfFailed();
+            setStatus(status); // as in sendRedirect
             super.sendError(status);
         }
 
         @Override
         public void sendError(int status, String message) throws IOException {
             visit.throwIfFailed();
+            setStatus(status);
             super.sendError(status, message);
         }
 
@@ -114,11 +160,13 @@ final class ServletWrappers {
      */
     static final class WriteAware implements HttpSession {
         final HttpSession delegate;
+        private final KlatchSession session;
         private final Attributes attributes;
 
-        WriteAware(HttpSession delegate, Attributes attributes) {
+        WriteAware(HttpSession delegate, KlatchSession session) {
             this.delegate = delegate;
-            this.attributes = attributes;
+            this.session = session;
+            attributes = session.attributes;
         }
 
         @Override
@@ -145,6 +193,7 @@ final class ServletWrappers {
 
         @Override
         public String getId() {
+            session.stored.visit.sessions.knownIds.add(session.key);
             return delegate.getId();
         }
 

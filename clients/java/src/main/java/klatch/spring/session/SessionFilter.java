@@ -2,7 +2,9 @@ package klatch.spring.session;
 
 import jakarta.servlet.FilterChain;
 import jakarta.servlet.ServletException;
+import jakarta.servlet.http.Cookie;
 import jakarta.servlet.http.HttpServletRequest;
+import jakarta.servlet.http.HttpServletRequestWrapper;
 import jakarta.servlet.http.HttpServletResponse;
 import java.io.IOException;
 import java.util.List;
@@ -11,6 +13,8 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Predicate;
 import java.util.regex.Pattern;
 import klatch.servlet.PathPrefixes;
+import klatch.servlet.RememberCookies;
+import klatch.servlet.RememberedDevice;
 import klatch.servlet.SessionLock;
 import org.springframework.session.MapSessionRepository;
 import org.springframework.session.web.http.HttpSessionIdResolver;
@@ -22,19 +26,23 @@ import org.springframework.session.web.http.SessionRepositoryFilter;
  * type with the container.
  */
 final class SessionFilter extends SessionRepositoryFilter<KlatchSession> {
-    private static final String VISIT = ServletVisit.class.getName();
+    static final String VISIT = ServletVisit.class.getName();
     private static final String IGNORED = VISIT + ".ignored";
 
     private final Sessions sessions;
     private final PathPrefixes locked;
     private final PathPrefixes exempt;
     private final Predicate<String> ignored;
+    private final RememberCookies rememberCookies;
     private HttpSessionIdResolver resolver;
 
     SessionFilter(Sessions sessions, HttpSessionIdResolver resolver) {
         super(new KlatchSessionRepository(sessions));
         this.sessions = sessions;
         this.resolver = resolver;
+        rememberCookies =
+                new RememberCookies(sessions.client, sessions.application, sessions.loader, sessions.warnings);
+        sessions.bookkeeping.add(RememberedDevice.NOTE);
         locked = new PathPrefixes("klatch.lock-paths", sessions.settings.get("lock-paths"));
         exempt = new PathPrefixes("klatch.no-lock-paths", sessions.settings.get("no-lock-paths"));
         String pattern = sessions.settings.get("request-uri-ignore-pattern");
@@ -52,7 +60,7 @@ final class SessionFilter extends SessionRepositoryFilter<KlatchSession> {
         if (isIgnored(request)) {
             var temporary = new SessionRepositoryFilter<>(new MapSessionRepository(new ConcurrentHashMap<>()));
             temporary.setHttpSessionIdResolver(new NoIds());
-            temporary.doFilter(request, response, chain);
+            temporary.doFilter(withoutRememberCookies(request), response, chain);
             return;
         }
         ServletVisit visit = visitOf(request, response);
@@ -77,6 +85,16 @@ final class SessionFilter extends SessionRepositoryFilter<KlatchSession> {
         visit.respondIfFailed();
     }
 
+    /** Hides the remember-me cookies from an ignored request, which must make no call to check them. */
+    private HttpServletRequest withoutRememberCookies(HttpServletRequest request) {
+        return new HttpServletRequestWrapper(request) {
+            @Override
+            public Cookie[] getCookies() {
+                return rememberCookies.removeFrom(super.getCookies(), getServletContext());
+            }
+        };
+    }
+
     /**
      * Returns the request's {@link ServletVisit}. A request passes this filter again for an error page or an
      * asynchronous dispatch. The request gets the same ServletVisit each time, and so keeps its session and its lock.
@@ -86,7 +104,8 @@ final class SessionFilter extends SessionRepositoryFilter<KlatchSession> {
         if (visit == null) {
             String path = pathOf(request);
             boolean locks = locked.selects(request.getMethod(), path, request.getRequestURI(), exempt);
-            visit = new ServletVisit(sessions, resolver, request, response, path, locks);
+            var device = new RememberedDevice(rememberCookies, request);
+            visit = new ServletVisit(sessions, resolver, request, response, path, locks, device);
             request.setAttribute(VISIT, visit);
             request.setAttribute(SessionLock.Provider.ATTRIBUTE, visit);
         }

@@ -12,7 +12,6 @@ import java.util.concurrent.Future;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.ThreadFactory;
 import java.util.function.Supplier;
-import klatch.client.Call;
 import klatch.client.Client;
 import klatch.client.ClientHealth;
 import klatch.client.ConflictLog;
@@ -20,9 +19,10 @@ import klatch.client.KlatchException;
 import klatch.client.MemoryClient;
 import klatch.client.Reply;
 import klatch.common.Key;
-import klatch.common.Names;
+import klatch.common.KnownIds;
 import klatch.common.Revision;
 import klatch.common.UserAttributes;
+import klatch.common.UserIndex;
 import klatch.common.Warnings;
 import klatch.spring.HealthSource;
 import org.apache.commons.logging.Log;
@@ -59,6 +59,9 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
     final Codec codec;
     final SavePolicy policy;
     final UserAttributes users;
+    final UserIndex userIndex;
+
+    final KnownIds knownIds = new KnownIds();
     final Client client;
     final Events events;
     final OidcLogins oidcLogins;
@@ -72,7 +75,7 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
     /** The servlet request that the calling thread works for. */
     final ThreadLocal<Visit> current = new ThreadLocal<>();
 
-    private final ClassLoader loader;
+    final ClassLoader loader;
     private final Supplier<String> ids;
     private volatile Future<?> polling;
 
@@ -90,6 +93,7 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
         client = settings.isInMemory()
                 ? new MemoryClient(Key::hash, Sessions::log)
                 : new Client(settings.client(), Sessions::log);
+        userIndex = new UserIndex(client, users, () -> UserIndex.hasSecurityFramework(loader), "klatch.user-attribute");
         events = new Events(this, (AbstractApplicationContext) context);
         oidcLogins = new OidcLogins(this);
     }
@@ -162,18 +166,18 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
     }
 
     private KlatchSession findByHash(String hash, Visit caller) {
-        var key = new Key(hash, null, hash);
+        var key = new Key(caller == null ? knownIds.idOrHash(hash) : hash, null, hash);
         if (caller != null && caller.session != null && key.equals(caller.session.stored.key)) {
             return caller.session;
         }
         Revision revision = inspect(key);
-        return revision == null ? null : listed(revision);
+        return revision == null ? null : sessionOf(key, revision);
     }
 
     /**
-     * Returns a session object for a session that the cluster has reported, in a list of a user's sessions or as ended.
-     * The cluster has only a hash of Spring's session ID, so the object's getId() returns that hash. Attributes that
-     * cannot be deserialized appear to be absent, so that the application can still inspect and end the session.
+     * Returns a session object for a session that the cluster has reported as ended. The cluster has only a hash of
+     * Spring's session ID, so the object's getId() returns that hash. Attributes that cannot be deserialized appear to
+     * be absent, so that the application can still inspect and end the session.
      */
     KlatchSession listed(Revision revision) {
         String hash = revision.text("id");
@@ -203,9 +207,8 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
         if (!USER_INDEXES.contains(index) || !StringUtils.hasLength(user)) {
             return found;
         }
-        Reply reply = client.send(new Call("GET " + Names.sessionsPath(user), null).affinity(user));
-        for (Object entry : (List<?>) reply.orThrow().json().get("sessions")) {
-            KlatchSession session = findByHash((String) Reply.object(entry).get("id"), caller);
+        for (Map<String, Object> entry : userIndex.list(user)) {
+            KlatchSession session = findByHash((String) entry.get("id"), caller);
             if (session != null) {
                 found.put(session.getId(), session);
             }

@@ -7,6 +7,7 @@ import java.util.HashMap;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.Set;
 import klatch.client.Call;
 import klatch.client.KlatchException;
@@ -25,8 +26,8 @@ import klatch.common.Revision;
  */
 final class StoredSession {
     /**
-     * The attribute with the application's name. A node lists a user's sessions for the whole tenant, which may have
-     * several applications. This attribute shows to which of them a listed session belongs.
+     * The attribute with the application's name. A node lists the sessions that were stored without a name for every
+     * application of the tenant. This attribute shows to which of them such a session belongs.
      */
     static final String APPLICATION = Attributes.BOOKKEEPING + "application";
     /**
@@ -63,9 +64,8 @@ final class StoredSession {
      */
     volatile boolean replaced;
     /**
-     * Whether the request is a GET or HEAD whose last save has {@linkplain Reply#isLostPage lost a race} with a login,
-     * a logout or a lock. The response is still served, but must set no cookie, because the browser may have a login's
-     * cookie by now.
+     * Whether the last save has {@linkplain Reply#isLostPage lost a race} with a login, a logout or a lock. The
+     * response is still served, but must set no cookie, because the browser may have a login's cookie by now.
      */
     volatile boolean lostPage;
 
@@ -110,7 +110,7 @@ final class StoredSession {
         Reply reply = send(call.after(after));
         Revision revision = Revision.of(reply);
         replaced = reply.isError("session-replaced") || revision.isReplaced();
-        if (reply.isGone() || reply.isError("session-replaced")) {
+        if (replaced || reply.isGone()) {
             return false;
         }
         visit.credentials.update(reply.orThrow());
@@ -118,7 +118,7 @@ final class StoredSession {
             keepLock(reply);
         }
         show(revision);
-        if (wire.containsKey(TIMEOUT) && !replaced) {
+        if (wire.containsKey(TIMEOUT)) {
             restoreTimeout();
         }
         sessions.oidcLogins.renewIfDue(session, user);
@@ -212,10 +212,10 @@ final class StoredSession {
 
     private boolean needsSave(Map<String, Object> writes) {
         if (lostPage && key == null) {
-            // This request is a GET or HEAD that has tried to create a session. The node has refused, because the
-            // visitor has just logged in on another tab. If a second try succeeded, its cookie would overwrite the
-            // cookie of that login. So try again only if this request itself logs a user in.
-            return !userAfter(writes).isEmpty();
+            // This request has tried to create a session. The node has refused, because the visitor has just logged in
+            // on another tab. If a second try succeeded, its cookie would overwrite the cookie of that login. So try
+            // again only if this request itself logs a user in.
+            return visit.credentials.logsIn(userAfter(writes));
         }
         return !session.key.equals(key)
                 || !session.getMaxInactiveInterval().equals(timeout)
@@ -346,7 +346,7 @@ final class StoredSession {
     }
 
     private Map<String, Object> fields(Key newKey, String newUser) {
-        Map<String, Object> fields = Identity.fields(key, newKey, user, newUser);
+        Map<String, Object> fields = Identity.fields(key, newKey, user, newUser, visit.credentials.rotatesGuest());
         if (sessions.events.areWanted() && (!hasListener || !newKey.equals(key))) {
             fields.put("listener", sessions.events.queue.name);
         }
@@ -369,7 +369,7 @@ final class StoredSession {
         if (!visit.credentials.replacesDeadCookie(newUser)) {
             return null;
         }
-        return withStatus(visit.describe(Snapshot.empty()), status);
+        return withStatus(visit.describe(Snapshot.empty(sessions.bookkeeping)), status);
     }
 
     private static Snapshot withStatus(Snapshot snapshot, int status) {
@@ -601,6 +601,16 @@ final class StoredSession {
                 ClusterLock.MAX_TIME,
                 () -> Sessions.log(
                         Level.ERROR, "klatch: a request has held " + session + " too long, and lost its lock", null));
+    }
+
+    /** Returns the stored session's user, or "". */
+    String user() {
+        return user;
+    }
+
+    /** Returns a stored attribute that is a string, or null. That does not count as a read by the application. */
+    String text(String name) {
+        return Objects.toString(wire.get(name), null);
     }
 
     boolean hasLock() {

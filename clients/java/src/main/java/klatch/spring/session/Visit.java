@@ -49,7 +49,7 @@ class Visit {
      * so, the browser's {@link VersionCookie} may belong to the new ID by now, and this response must not delete that
      * cookie.
      */
-    private volatile boolean overtaken;
+    volatile boolean overtaken;
 
     private volatile TraceContext trace = TraceContext.NONE;
 
@@ -179,8 +179,13 @@ class Visit {
     final KlatchSession create() {
         throwIfFailed();
         updateTrace();
+        credentials.sessionCreated();
         session = new KlatchSession(this, sessions.newKey());
         return session;
+    }
+
+    void idChanged() {
+        credentials.idChanged();
     }
 
     final boolean owns(String id) {
@@ -188,7 +193,7 @@ class Visit {
     }
 
     /**
-     * Reports whether the response must leave the cookies alone. That is so for a GET or HEAD whose save has
+     * Reports whether the response must leave the cookies alone. That is so for a request whose save has
      * {@linkplain klatch.client.Reply#isLostPage lost a race} with a login, a logout or a lock. Such a request is still
      * served, but the browser may have a login's cookie by now.
      */

@@ -2,6 +2,7 @@ package klatch.spring.session;
 
 import java.io.IOException;
 import java.lang.System.Logger.Level;
+import java.security.Principal;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
@@ -10,43 +11,53 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.TimeUnit;
 import klatch.client.KlatchException;
 import klatch.common.ListenerQueue;
-import org.springframework.context.ApplicationListener;
-import org.springframework.session.web.socket.events.SessionConnectEvent;
-import org.springframework.session.web.socket.server.SessionRepositoryMessageInterceptor;
-import org.springframework.web.socket.CloseStatus;
-import org.springframework.web.socket.WebSocketSession;
 
 /**
- * Closes a user's WebSockets when their session ends, if the application uses Spring Session's support for WebSockets.
- * Spring itself closes a socket only if the socket's server receives an event with the session's ID. But klatch
- * publishes each event on only one server, and the event often has only a hash of the ID. So each server regularly asks
- * the cluster which of its sockets' sessions are gone.
+ * Closes a user's WebSockets when their session ends. {@link ServletSockets} and {@link ReactiveSockets} report the
+ * sockets. Spring itself closes a socket only if the socket's server receives an event with the session's ID. But
+ * klatch publishes each event on only one server, and the event often has only a hash of the ID. So each server
+ * regularly asks the cluster which of its sockets' sessions are gone.
  */
-final class WebSockets implements ApplicationListener<SessionConnectEvent> {
+final class WebSockets {
     private static final int CHECK_SECONDS = 5;
 
+    /** An open WebSocket. */
+    interface Socket {
+        void close() throws IOException;
+    }
+
     private final Sessions sessions;
+
     /** For each socket, the {@linkplain klatch.common.Key#id hash} by which the cluster knows its HTTP session. */
-    private final Map<WebSocketSession, String> sockets = new ConcurrentHashMap<>();
+    private final Map<Socket, String> sockets = new ConcurrentHashMap<>();
 
     WebSockets(Sessions sessions) {
         this.sessions = sessions;
         sessions.timers.scheduleWithFixedDelay(this::check, CHECK_SECONDS, CHECK_SECONDS, TimeUnit.SECONDS);
     }
 
-    @Override
-    public void onApplicationEvent(SessionConnectEvent event) {
-        WebSocketSession socket = event.getWebSocketSession();
-        String id = SessionRepositoryMessageInterceptor.getSessionId(socket.getAttributes());
-        if (id != null && socket.getPrincipal() != null) {
-            sockets.put(socket, sessions.keyOf(id).id());
+    /**
+     * Watches a socket until it is {@linkplain #remove removed}, unless it is a guest's.
+     *
+     * @param session the session of the socket's handshake, or null
+     * @param principal the handshake's user, or null
+     */
+    void add(Socket socket, KlatchSession session, Principal principal) {
+        if (session != null
+                && session.stored.key != null
+                && (principal != null || !session.stored.user().isEmpty())) {
+            sockets.put(socket, session.key.id());
         }
+    }
+
+    void remove(Socket socket) {
+        sockets.remove(socket);
     }
 
     private void check() {
         try {
-            sockets.keySet().removeIf(socket -> !socket.isOpen());
             List<String> hashes = List.copyOf(Set.copyOf(sockets.values()));
+
             // Ask the node which of these sessions have ended. The call for that, "claim", reports an ended session in
             // one of two ways. If the session's event is still due, claim publishes it, and the next check finds the
             // session under "gone". Otherwise the session is under "gone" at once.
@@ -67,9 +78,9 @@ final class WebSockets implements ApplicationListener<SessionConnectEvent> {
         }
     }
 
-    private static void close(WebSocketSession socket) {
+    private static void close(Socket socket) {
         try {
-            socket.close(CloseStatus.POLICY_VIOLATION);
+            socket.close();
         } catch (IOException e) {
             Sessions.log(Level.DEBUG, "klatch: cannot close a WebSocket", e);
         }

@@ -23,11 +23,13 @@ import reactor.core.publisher.Mono;
  */
 final class WriteAwareWebSession implements WebSession {
     private final WebSession delegate;
+    private final KlatchSession session;
     private final Map<String, Object> map;
 
-    WriteAwareWebSession(WebSession delegate, Attributes attributes) {
+    WriteAwareWebSession(WebSession delegate, KlatchSession session) {
+        this.session = session;
         this.delegate = delegate;
-        map = new WriteAwareMap(delegate.getAttributes(), attributes);
+        map = new WriteAwareMap(delegate.getAttributes(), session.attributes);
     }
 
     @Override
@@ -37,6 +39,7 @@ final class WriteAwareWebSession implements WebSession {
 
     @Override
     public String getId() {
+        session.stored.visit.sessions.knownIds.add(session.key);
         return delegate.getId();
     }
 
