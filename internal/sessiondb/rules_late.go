@@ -55,10 +55,16 @@ func shownOf(alias *revision) proto.Attributes {
 	return proto.Attributes{}.With(shown, nil)
 }
 
-// repeatsLogin reports whether t logs the same user in a second time from the old ID.
+// repeatsLogin reports whether t logs the same user in a second time from the old ID, and takes over its grace period,
+// because the browser probably ends up with the second cookie. The exception is a first session that another API client
+// has locked: if the response to its login was lost, that client needs the old ID to release the lock.
 func (t *transition) repeatsLogin(old chain) bool {
 	sameUser := len(old) == 2 && old.live() && t.User != "" && t.User == old.last().Value.User
-	return sameUser && t.view.base != nil && !t.LogoutOthers
+	if !sameUser || t.view.base == nil || t.LogoutOthers {
+		return false
+	}
+	lease := old.last().Value.Lease
+	return lease == nil || lease.Writer != 0 || lease.Token == t.Lease
 }
 
 // undoesLogin reports whether t is a late login that takes the place of the first. It continues from the guest's
@@ -92,7 +98,8 @@ func (r rules) undoLogin(p *plan, first *storedRevision, end proto.End) {
 
 // failsAsLate reports whether a save has failed with cause because its request is late.
 func (req *request) failsAsLate(cause error) bool {
-	return (req.view.base == nil || req.view.isLate()) && errors.Is(cause, ErrReplaced)
+	hasReadNothing := req.view.origin.id == "" && (req.view.base == nil || req.view.isLate())
+	return hasReadNothing && errors.Is(cause, ErrReplaced)
 }
 
 // loseLate is like lose for a late request, whose refusal is lost. Middleware writes to any empty session, such as a

@@ -321,13 +321,7 @@ func (r rules) issue(next *proto.Session, old chain, t *transition, startsOver b
 		// Requests with the old ID can save nothing, but their logout must still find the new session.
 		next.Grace = &proto.Grace{Cleared: true}
 	case t.repeatsLogin(old):
-		// The same user logs in a second time from the old ID. The browser probably ends up with the second cookie, so
-		// the second session takes over the grace period. The exception is a first session that another API client has
-		// locked: if the response to its login was lost, that client needs the old ID to release the lock.
-		earlier := old.last().Value
-		if lease := earlier.Lease; lease == nil || lease.Writer != 0 || lease.Token == t.Lease {
-			next.Grace = earlier.Grace
-		}
+		next.Grace = old.last().Value.Grace
 	case startsOver, t.LogoutOthers, t.view.base == nil:
 		// No grace period: the new session does not continue the old one, or the old cookie is to be logged out.
 	case t.isCurrent(old):

@@ -462,10 +462,9 @@ func (m *model) login(r *request, user string, made change) status {
 	known := r.mayRead() || r.early && old.revoked
 	keep := known && (old.user == "" || old.user == user)
 	switches := r.reachesSession() && old.user != "" && old.user != user
-	again := r.reachesSession() && old.next.live() && old.next.user == user
 	// A repeated login takes over the grace period, unless a client needs the old secret to release its lock.
-	repeated := again && !old.next.lockedRemotely(r)
-	undoes := again && !r.early && old.mayUndoLogin()
+	repeated := r.reachesSession() && old.next.live() && old.next.user == user && !old.next.lockedRemotely(r)
+	undoes := repeated && !r.early && old.mayUndoLogin()
 	keep = keep || undoes
 	content := m.empty()
 	if keep {

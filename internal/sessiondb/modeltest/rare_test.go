@@ -89,6 +89,11 @@ func TestRareScenariosAgreeWithTheModel(t *testing.T) {
 			start(2, middleware), do(2, logout), write(2, respond, set("b")), do(2, deliver),
 			start(3, middleware), logIn(3, nothing), start(4, snapshotAPI), logIn(4, nothing),
 		}},
+		"a late login does not copy the values of a locked session": {2, []step{
+			start(2, middleware), do(2, logout), write(2, respond, set("b")), do(2, deliver),
+			start(3, middleware), logIn(3, nothing), do(3, respond), start(4, middleware), do(3, deliver),
+			start(5, plainAPI), do(5, lock), logIn(4, nothing),
+		}},
 		"a logout link is refused rather than dropped": {1, []step{
 			{op: begin, request: 2, browser: browsers[0], entry: middleware, kind: redirect, looks: everything},
 			do(2, load), start(3, middleware), write(3, save, set("b")),
