@@ -258,12 +258,13 @@ jar:
 	$(MVN) package -Dmaven.test.skip
 
 .PHONY: test-clients
-test-clients: build ## check the formatting of the Java, Node.js and Python clients, and run their unit tests
+test-clients: build ## lint and type-check the Java, Node.js and Python clients, and run their unit tests
 	$(call need,mvn node redis-server clients/node/node_modules bin/python/installed)
 	$(MVN) verify $(ARGS)
 	cd clients/node && npm run --silent lint && npm test
 	$(PYTHON) ruff format --check --config pyproject.toml . ../../test/applications ../../examples/django
 	$(PYTHON) ruff check --config pyproject.toml . ../../test/applications ../../examples/django
+	$(PYTHON) mypy
 	$(PYTHON) unittest
 
 .PHONY: test-django-cache

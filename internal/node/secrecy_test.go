@@ -161,7 +161,7 @@ func TestOnlyTheCookieAuthenticates(t *testing.T) {
 	before := s.cookie
 	s.expect(200, b, "http", "POST", "/v1/session/rotate", `{"user":"ann","label":"phone"}`)
 	for _, n := range []*Node{a, b} {
-		s.expect(200, n, "http", "GET", byID, "")
+		s.expect(404, n, "http", "GET", byID, "")
 		s.expect(409, n, "http", "PATCH", byID, `{"n":7}`)
 		s.expect(409, n, "http", "POST", "/v1/session/rotate", "", "Klatch-Session: "+before)
 		s.expect(200, n, "http", "GET", "/v1/users/ann/sessions", "")

@@ -150,7 +150,7 @@ func TestLogoutAllEndsWatchesAtOnce(t *testing.T) {
 			s := n.create(node, nil)
 			began := time.Now()
 			time.AfterFunc(time.Second, func() { n.succeed(n.all[0].LogoutAll(t.Context())) })
-			err := n.all[node].Watch(t.Context(), s.ID(), s)
+			err := n.all[node].Watch(t.Context(), s.ID(), s, false)
 			if took := time.Since(began); !errors.Is(err, ErrGone) || took != time.Second {
 				t.Errorf("Watch() on node %d = %v after %s, want ErrGone after 1s", node, err, took)
 			}

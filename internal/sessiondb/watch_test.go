@@ -12,7 +12,7 @@ func TestWatchUnregistersWhenItEnds(t *testing.T) {
 		s := n.login(0, "ann", "")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if err := n.all[0].Watch(ctx, s.ID(), s); !errors.Is(err, context.DeadlineExceeded) {
+		if err := n.all[0].Watch(ctx, s.ID(), s, false); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("Watch() = %v, want DeadlineExceeded", err)
 		}
 		if left := len(n.all[0].sessions.watches.byKey); left != 0 {
