@@ -310,7 +310,7 @@ fi
 if [ "$tier" = runtimes ]; then
 	install_runtimes oldest 'nodejs=20.18.1 python=3.11.0' \
 		'Django==5.2 asgiref==3.8.1 cachetools==5.3.0 httptools==0.6.4 gevent==26.9.0 greenlet==3.2.2 h11==0.16.0 redis==8.2.1 django-tenants==4.0.1 psycopg==3.3.11
-		Flask==3.0.0 Werkzeug==3.0.0 Flask-Login==0.6.3 Flask-Session==0.8.0 fastapi==0.115.3 starlette==0.40.0 anyio==4.2.0 httpx==0.27.2 opentelemetry-api==1.20.0' \
+		Flask==3.0.0 Werkzeug==3.0.0 Flask-Login==0.6.3 Flask-Session==0.8.0 Flask-WTF==1.3.0 Flask-SocketIO==5.7.3 channels==4.2.0 fastapi==0.115.3 starlette==0.40.0 anyio==4.2.0 httpx==0.27.2 opentelemetry-api==1.20.0' \
 		'express@5.0.0 express4@npm:express@4.17.1 express-session@1.18.1 passport@0.6.0'
 	install_runtimes newest 'nodejs=26.10.0 python=3.15.1 openjdk=25.0.2' '-r clients/python/requirements-dev.txt' ''
 	exit $status
