@@ -65,7 +65,6 @@ func TestEveryLogoutEndsTheRememberToken(t *testing.T) {
 			r.expect(200, "POST", rotatePath, `{"logoutOthers":true}`, laptop, shop)
 		},
 		"eviction": func(r *rig, _ device) {
-			time.Sleep(time.Minute)
 			r.limitSessions(1, sessiondb.DropOldest)
 			r.logIn(shop)
 		},
@@ -143,15 +142,21 @@ func TestLoginByTokenDoesNotUndoALogout(t *testing.T) {
 	r.expect(404, "GET", "/v1/session", "", r.returnWith(409, d).cookie)
 }
 
-func TestRestoredTabsKeepTheirTokenUnderALimitOfOne(t *testing.T) {
+// The browser restarts, and restores three tabs. Each login evicts the session before it.
+func TestDeviceKeepsItsTokenWhenItEvictsItsOwnSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.limitSessions(1, sessiondb.DropOldest)
 		d := r.rememberedDevice()
-		time.Sleep(40 * time.Minute)
+		time.Sleep(time.Minute)
 		for range 3 {
 			d = r.returnWith(204, d)
 		}
+		time.Sleep(time.Minute)
 		r.expectRemembered(d, true)
+
+		r.logIn(shop)
+		time.Sleep(time.Minute)
+		r.returnWith(409, d)
 	})
 }

@@ -22,8 +22,8 @@ import (
 const (
 	// tokenMark starts the secret of a token, so that nodes that do not know tokens accept none as a cookie.
 	tokenMark = "\x01"
-	// duplicateWindow is how long after a login by token its session may be a duplicate; see Manager.mayBeDuplicate.
-	duplicateWindow = 10 * time.Second
+	// evictedTokenLife is how long the token of an evicted session can still be taken over; see Manager.evictToken.
+	evictedTokenLife = 10 * time.Second
 )
 
 // tokens returns a manager for the remember tokens of m's application. They have a limit of their own for each user.
@@ -41,8 +41,11 @@ func tokenID(token Secret) string { return (tokenMark + token).ID() }
 // ErrNotFound if the token has ended, or a store error.
 func (m *Manager) Remembered(ctx context.Context, token Secret) (user string, idle time.Duration, err error) {
 	s, err := m.tokens().Load(ctx, tokenID(token), LoadOptions{Level: Latest})
-	if err != nil {
+	switch {
+	case err != nil:
 		return "", 0, err
+	case s.Absolute() != 0: // see evictToken
+		return "", 0, ErrNotFound
 	}
 	return s.User(), s.Idle(), nil
 }
@@ -87,11 +90,17 @@ func (m *Manager) UseToken(ctx context.Context, id, proof string, token Secret) 
 	if err != nil {
 		return err
 	}
-	user, _, err := m.Remembered(ctx, token)
-	if user == owner.Value.User {
+	user := owner.Value.User
+	_, err = m.tokens().Update(ctx, tokenID(token), LoadOptions{Level: Latest}, Request{}, func(s *Session) error {
+		if s.User() != user {
+			return ErrGone
+		}
+		return s.SetTimeouts(0, Never) // undoes evictToken
+	})
+	if err == nil {
 		return m.link(ctx, id, proof, user, tokenID(token))
 	}
-	if err != nil && !errors.Is(err, ErrNotFound) {
+	if !errors.Is(err, ErrNotFound) && !errors.Is(err, ErrGone) {
 		return err
 	}
 	_, err = m.DeleteWith(ctx, id, DeleteOptions{Proof: proof})
@@ -143,20 +152,24 @@ func (m *Manager) endTokenBeforeDelete(ctx context.Context, read fetched, d dele
 		return nil
 	}
 	p, _ := m.rules().delete(read, d) // the caller gets any refusal from its own call
-	if len(p.sessions) == 0 || p.sessions[0].Key != last.key || (d.evicts && m.mayBeDuplicate(ctx, last)) {
+	if len(p.sessions) == 0 || p.sessions[0].Key != last.key {
+		return nil
+	}
+	if d.evicts && m.evictToken(ctx, last.RememberToken) == nil {
 		return nil
 	}
 	return m.endToken(ctx, last.RememberToken)
 }
 
-// mayBeDuplicate reports whether a token has only just logged a session in. A browser that restores three tabs logs in
-// three times. If the limit per user then evicts two of those sessions, the third must keep the token.
-func (m *Manager) mayBeDuplicate(ctx context.Context, session *revision) bool {
-	if m.Now().Sub(session.LoggedIn()) > duplicateWindow {
-		return false
-	}
-	token, err := m.sessions.read(ctx, m.key(session.RememberToken), record.Session)
-	return err == nil && token.Value.Created.Before(session.LoggedIn())
+// evictToken ends the token of an evicted session, unless a request that has already checked it goes on to use it. With
+// a limit of one session, a browser that has restarted logs in by its token, and that login evicts its own earlier
+// session. Only such a token has an absolute timeout.
+func (m *Manager) evictToken(ctx context.Context, id string) error {
+	_, err := m.For(Application{}).tokens().Update(ctx, id, LoadOptions{Passive: true}, Request{Passive: true},
+		func(s *Session) error {
+			return s.SetTimeouts(0, m.Now().Sub(s.LoggedIn()).Truncate(time.Second)+evictedTokenLife)
+		})
+	return err
 }
 
 // endTokenBeforeTransition ends the token of the session whose user t is about to log out.

@@ -40,7 +40,7 @@ const (
 import { KlatchStore } from "connect-klatch";
 import express from "express";
 
-const store = new KlatchStore();
+const store = new KlatchStore({ application: "shop" });
 const app = express();
 let serial = 0;
 const db = {
