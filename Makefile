@@ -299,7 +299,7 @@ clients: jar bin/cbserver bin/applications/go bin/applications/java bin/applicat
 
 .PHONY: shops
 shops: build jar ## test the example shops for Tomcat, Express and Django (RUN=express: only that)
-	$(call need,haproxy mvn node examples/express/node_modules bin/java/installed bin/python/installed)
+	$(call need,chromium haproxy mvn node examples/express/node_modules bin/java/installed bin/python/installed)
 	$(MVN) install -Dmaven.test.skip
 	rm -rf examples/tomcat/target && $(MAVEN) -f examples/tomcat spotless:check package
 	cp -R clients/node/lib examples/express/node_modules/connect-klatch # npm does not notice changes within a version

@@ -34,6 +34,7 @@ func TestShops(t *testing.T) {
 			t.Run("Login", func(t *testing.T) { testShopLogin(t, s) })
 			t.Run("Cookies", func(t *testing.T) { testShopCookies(t, s) })
 			t.Run("Logout", func(t *testing.T) { testShopLogout(t, s) })
+			t.Run("Clicks", func(t *testing.T) { testShopClicks(t, s) })
 			t.Run("BadForms", func(t *testing.T) { testShopBadForms(t, s) })
 			if shop.Name != "tomcat" {
 				t.Run("Prices", func(t *testing.T) { testShopPrices(t, s, shop.Name) })
