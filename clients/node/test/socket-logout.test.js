@@ -175,6 +175,40 @@ testOn(KLATCH, "Socket.IO ends even if its later requests have no cookie", async
   assert.deepEqual(messages, ["0"]);
 });
 
+testOn(KLATCH, "Socket.IO's parameters give no route the socket's outdated session", async (start, kind, t) => {
+  const site = await start({ user });
+  const { url } = await startSocketIo(t, site.middleware);
+  const browser = site.browser();
+  await browser.visit(set({ voucher: 1 }));
+  const handshake = "/socket.io/?EIO=4&transport=polling";
+  const { sid } = JSON.parse(
+    (await send(url + handshake, { headers: { cookie: browser.cookieHeader } })).body.slice(1),
+  );
+  await browser.visit(set({ voucher: 0 }));
+  for (const path of [`/redeem?transport=polling&sid=${sid}`, `${handshake}&sid=${sid}`]) {
+    assert.deepEqual(JSON.parse((await browser.visit(undefined, path)).body), { voucher: 0 }, path);
+  }
+});
+
+testOn(["middleware"], "Socket.IO's JSONP and its version 3 end too", async (start, kind, t) => {
+  const round = controlRounds(t);
+  const site = await start({ user });
+  const { url, engine } = await startSocketIo(t, site.middleware, { allowEIO3: true });
+  const ann = await browserOf(site, "ann");
+  const paths = [];
+  for (const query of ["EIO=3", "EIO=3&b64=1", "EIO=3&j=0", "EIO=4&j=0"]) {
+    const path = `${url}/socket.io/?transport=polling&${query}`;
+    const [[{ id }]] = await Promise.all([
+      once(engine, "connection"),
+      send(path, { headers: { cookie: ann.cookieHeader } }),
+    ]);
+    paths.push(`${path}&sid=${id}`);
+  }
+  await LOGOUTS.destroy(ann);
+  await round();
+  for (const path of paths) await assert.rejects(send(path, { method: "POST" }, "1:3"), { code: "ECONNRESET" }, path);
+});
+
 testOn(KLATCH, "an ordinary request with an Upgrade header is not watched", async (start, kind, t) => {
   const round = controlRounds(t);
   const site = await start();

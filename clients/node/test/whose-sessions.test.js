@@ -126,7 +126,10 @@ testOn(KLATCH, "a session from before the option user is revocable after its nex
   await old.visit(set({ userId: kind }));
   const browser = after.browser(old.cookies);
   const pages = [await browser.begin(), await browser.begin(), await browser.begin(set({ a: 1 }), "/", "POST")];
-  for (const finish of pages) assert.equal((await finish()).status, 200);
+  for (const finish of pages) {
+    assert.equal((await finish()).status, 200);
+    assert.equal((await after.store.sessionsOf(kind)).length, 1);
+  }
   assert.equal((await browser.values()).userId, kind);
   await after.store.logoutEverywhere(kind);
   assert.deepEqual(await browser.values(), {});

@@ -7,19 +7,21 @@
 // application sees only the handshake's session, whatever cookies the later requests have.
 
 const BASE_URL = "http://localhost";
-const SID = /\\?"sid\\?":\\?"([^"\\]+)/; // JSONP escapes the quotes
+// The start of the open packet. JSONP wraps it in a call, and escapes its quotes. Version 3 puts its length first.
+const SID = /^(?:___eio\[\d*\]\(")?(?:\d+:)?0\{\\?"sid\\?":\\?"([^"\\]+)/;
 
 /**
  * Returns the parameters of a request that may be Engine.IO's. It reads them as Engine.IO does, so that no visitor can
  * spell them in a way that only one of the two understands.
  *
  * @param {string | undefined} url
- * @returns {{ transport: string, sid?: string } | undefined}
+ * @returns {{ path: string, transport: string, sid?: string } | undefined}
  */
 function engineParameters(url) {
   if (!url?.includes("?") || !URL.canParse(url, BASE_URL)) return undefined;
-  const { transport, sid } = Object.fromEntries(new URL(url, BASE_URL).searchParams);
-  return transport ? { transport, sid } : undefined;
+  const { pathname, searchParams } = new URL(url, BASE_URL);
+  const { transport, sid } = Object.fromEntries(searchParams);
+  return transport ? { path: pathname, transport, sid } : undefined;
 }
 
 /**

@@ -4,8 +4,8 @@ const { Session } = require("express-session");
 const { unobserved } = require("./observer.js");
 
 /**
- * Gives `req.session` a new ID at a login that has not called `regenerate`. With the old ID, an attacker who has planted
- * his cookie in the browser would be logged in too.
+ * Gives `req.session` a new ID at a login that has not called `regenerate`. With the old ID, an attacker who has
+ * planted his cookie in the browser would be logged in too.
  *
  * Unlike `regenerate`, this keeps the object. A route may hold it in a variable, save the login, and then set
  * `needsOtp` through that variable.

@@ -183,8 +183,8 @@ class PlainResponse {
   }
 
   /**
-   * Suppose that a route logs Ann in, finds her account blocked, and destroys the new session. express-session then sets
-   * no cookie. Her browser would keep the replaced one, with which it can start no session for ten seconds.
+   * Suppose that a route logs Ann in, finds her account blocked, and destroys the new session. express-session then
+   * sets no cookie. Her browser would keep the replaced one, with which it can start no session for ten seconds.
    */
   #deleteReplacedCookie() {
     if (this.#req.session || !this.#visit.hasReached(Progress.ROTATED)) return;
@@ -199,8 +199,8 @@ class PlainResponse {
   }
 
   /**
-   * After a lost race or a failed save, the session cookie could overwrite that of a concurrent login, or name a session
-   * that was never stored. It is still needed if an earlier save has moved the session to a new ID.
+   * After a lost race or a failed save, the session cookie could overwrite that of a concurrent login, or name a
+   * session that was never stored. It is still needed if an earlier save has moved the session to a new ID.
    */
   #maySetCookie() {
     const { failure, stored } = this.#visit;

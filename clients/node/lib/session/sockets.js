@@ -7,7 +7,7 @@ const { SessionChecks } = require("./session-checks.js");
 const CHECK_MS = 5_000;
 
 /**
- * @typedef {import("node:http").IncomingMessage & { upgrade?: boolean }} Request
+ * @typedef {import("node:http").IncomingMessage & { upgrade?: boolean, originalUrl?: string }} Request
  * @typedef {{ req: Request, res?: import("node:http").ServerResponse, visit: any }} WebRequest
  */
 
@@ -88,7 +88,10 @@ class Sockets {
     const known = engine?.sid ? this.#bySid.get(engine.sid) : undefined;
     if (known) {
       known.add(request);
-      return known.handshake?.req;
+      // A visitor can add his `sid` to the URL of any route. That route must load, lock and save the session as usual.
+      const handshake = known.handshake?.req;
+      const isForEngine = req.originalUrl === undefined && engineParameters(handshake?.url)?.path === engine?.path;
+      return isForEngine ? handshake : undefined;
     }
     if (engine?.sid && engine.transport === "websocket" && req.upgrade) {
       // Engine.IO lets a WebSocket "upgrade" to a second one. A thief could open that one without the stolen cookie.

@@ -246,7 +246,10 @@ class StoredSession {
     await this.#write("/v1/session/save", this.id, attributes, { ...change, snapshot }, query);
   }
 
-  /** Moves the session to `id`. It writes all `attributes` and releases the lock, unless the others say otherwise. */
+  /**
+   * Moves the session to `id`. It writes all `attributes`, unless `fields` has its own, and releases the lock, unless
+   * `query.release` is false.
+   */
   async rotate(id, attributes, fields, report, query) {
     const body = { attributes, ...fields, ...credential(id).field };
     this.#advance(

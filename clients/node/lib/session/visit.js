@@ -10,8 +10,8 @@ const { StoredSession, lifetimeOf } = require("./stored-session.js");
 
 const MAX_READ_NAMES = 1_000; // a node accepts no more names in a snapshot's `read`
 
-// What a guest's old ID can still read after a login has changed the ID by itself, besides the attributes with "csrf" or
-// "xsrf" in their names. The second click on a login button needs those for its CSRF check.
+// What a guest's old ID can still read after a login has changed the ID by itself, besides the attributes with "csrf"
+// or "xsrf" in their names. The second click on a login button needs those for its CSRF check.
 const KEPT_FOR_SECOND_CLICK = ["cookie"];
 
 const FIXATION =
@@ -91,8 +91,8 @@ class Visit {
   }
 
   /**
-   * Whether the session has a user of whom the node does not know, as after the application has added the option `user`.
-   * No revocation finds such a session, so even a request that only reads must save it.
+   * Whether the session has a user of whom the node does not know, as after the application has added the option
+   * `user`. No revocation finds such a session, so even a request that only reads must save it.
    */
   get hasUnboundUser() {
     const { exists, replaced, user, attributes } = this.stored;
