@@ -217,7 +217,7 @@ test("a lost save is reported in a block without a session, and to a route that 
   await browser.visit(login("ann", false));
   const codes = [];
   const record = (error) => codes.push(error.code);
-  await late.visit((req) => site.store.withLock(req, () => (req.session.a = 2)).catch(record), "/", "POST");
+  await late.visit((req) => site.store.withLock(req, () => (req.session.a = 2)).catch(record));
   await late.visit((req) => {
     req.headers.upgrade = "WebSocket";
     return inOrder(set({ a: 2 }), save)(req).catch(record);

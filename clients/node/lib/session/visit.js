@@ -229,9 +229,9 @@ class Visit {
         if (stored.id === id && (stored.exists || stored.ended)) await this.#update(stored, state);
         else await this.#saveUnderNewId(id, state, logoutOthers);
       } catch (error) {
-        // The request has come with a replaced cookie, and what it writes, such as a CSRF token, belongs to no session.
-        if (deferrable && stored.replaced && isDropped(error)) return;
         if (!deferrable || isLocked || !isLostRace(error)) throw error;
+        // The request has come with a replaced cookie, and what it writes, such as a CSRF token, belongs to no session.
+        if (stored.replaced && isDropped(error)) return;
         this.deferred = error;
       }
     });
