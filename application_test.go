@@ -66,7 +66,8 @@ func TestProgramsShareUsersOnlyUnderOneName(t *testing.T) {
 	if devices, err := wiki.Sessions().Devices(ctx, "admin"); err != nil || len(devices) != 1 {
 		t.Errorf("the wiki's Devices() = %v, %v, want only its own", devices, err)
 	}
-	if err := errors.Join(wiki.Sessions().LogoutUser(ctx, "admin"), wiki.Sessions().Delete(ctx, admin.ID())); err != nil {
+	other := wiki.Sessions()
+	if err := errors.Join(other.LogoutUser(ctx, "admin"), other.Delete(ctx, admin.ID())); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := wiki.Sessions().Load(ctx, own.ID(), session.LoadOptions{}); !errors.Is(err, session.ErrNotFound) {

@@ -26,6 +26,9 @@ func TestSocketEndsWithItsLogin(t *testing.T) {
 	logout := func(t *testing.T, n *nodes, cookie string) {
 		n.request(1, cookie, func(s *Current) error { return s.Logout(t.Context()) })
 	}
+	request := func(handler func(*Current)) func(*testing.T, *nodes, string) {
+		return func(_ *testing.T, n *nodes, cookie string) { n.request(1, cookie, handler) }
+	}
 	for name, test := range map[string]struct {
 		handler  func(*Current)
 		then     func(t *testing.T, n *nodes, cookie string)
@@ -37,9 +40,9 @@ func TestSocketEndsWithItsLogin(t *testing.T) {
 				t.Fatal(err)
 			}
 		}, false},
-		"new secret":     {readUser, func(_ *testing.T, n *nodes, cookie string) { n.request(1, cookie, loginAnn) }, false},
+		"new secret":     {readUser, request(loginAnn), false},
 		"expiry":         {readUser, func(*testing.T, *nodes, string) { time.Sleep(40 * time.Minute) }, false},
-		"change":         {readUser, func(_ *testing.T, n *nodes, cookie string) { n.request(1, cookie, fillCart) }, true},
+		"change":         {readUser, request(fillCart), true},
 		"unused session": {func(*Current) {}, logout, true},
 		"own watch":      {func(s *Current) { s.Watch(context.Background()) }, logout, true},
 	} {
@@ -49,7 +52,8 @@ func TestSocketEndsWithItsLogin(t *testing.T) {
 				server, browser := net.Pipe()
 				r := httptest.NewRequest(http.MethodGet, "/", nil)
 				r.AddCookie(&http.Cookie{Name: "klatch", Value: cookie})
-				middleware(n.all[0], sessionhttp.Policy{})(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				wrap := middleware(n.all[0], sessionhttp.Policy{})
+				wrap(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 					test.handler(From(r))
 					conn, _, err := http.NewResponseController(w).Hijack()
 					if err != nil {

@@ -60,7 +60,8 @@ func TestApplicationCannotTouchAnothersSession(t *testing.T) {
 		// Two applications on one host may have cookies of the same name.
 		for _, path := range []string{rotatePath, "/v1/sessions"} {
 			status := map[string]int{rotatePath: 200, "/v1/sessions": 201}[path]
-			if got := r.expect(status, "POST", path, `{"user":"ann"}`, cookie, wiki); strings.Contains(got.text, "cart") {
+			got := r.expect(status, "POST", path, `{"user":"ann"}`, cookie, wiki)
+			if strings.Contains(got.text, "cart") {
 				t.Errorf("POST %s with another application's cookie = %s, want an empty session", path, got.text)
 			}
 		}

@@ -44,7 +44,8 @@ func TestLoginReplacesAPlantedCookie(t *testing.T) {
 		return ""
 	})(w, request(t, planted))
 
-	for cookie, want := range map[*http.Cookie]string{planted: "map[]", w.Result().Cookies()[0]: "map[foo:bar user:ann]"} {
+	issued := w.Result().Cookies()[0]
+	for cookie, want := range map[*http.Cookie]string{planted: "map[]", issued: "map[foo:bar user:ann]"} {
 		if got, err := store.New(request(t, cookie), cookieName); err != nil || fmt.Sprint(got.Values) != want {
 			t.Errorf("New() = %v, %v, want %s", got.Values, err, want)
 		}

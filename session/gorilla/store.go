@@ -188,8 +188,8 @@ func (s *Store) isFromCookieStore(cookie *http.Cookie) bool {
 // Options.MaxAge is negative, Save deletes the session, along with those of any other cookies of the same name.
 //
 // If the session's ID is empty, Save gives it a new ID and secret. Without [Store.User], clear the ID at every login,
-// and only then, to prevent session fixation. If the session has an ID but was not returned by Get or New, Save replaces all values
-// stored under that ID and sets no cookie.
+// and only then, to prevent session fixation. If the session has an ID but was not returned by Get or New, Save
+// replaces all values stored under that ID and sets no cookie.
 //
 // Save fails with [session.ErrGone] if the session expired or was deleted after it was loaded, and with
 // [session.ErrConflict] as the package documentation describes. For a GET or HEAD, Save usually drops the changes

@@ -48,8 +48,8 @@ func (v *view) save(ctx context.Context, db *sessiondb.Manager, req sessiondb.Re
 	if user == v.user && !renew {
 		return db.Commit(ctx, v.session, req)
 	}
-	// Applications that come from gorilla's CookieStore have had no ID to renew. Whoever has planted the cookie must not
-	// be logged in too. A session that the handler has named by its ID has no cookie to replace.
+	// Applications that come from gorilla's CookieStore have had no ID to renew. Whoever has planted the cookie must
+	// not be logged in too. A session that the handler has named by its ID has no cookie to replace.
 	automatic := !renew && user != "" && v.session.Token().Secret != ""
 	if user != v.user && v.session.User() != "" {
 		// The user changes, so replace all stored values with this request's. A value that a concurrent request has
