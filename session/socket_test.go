@@ -26,7 +26,7 @@ func TestSocketEndsWithItsLogin(t *testing.T) {
 	logout := func(t *testing.T, n *nodes, cookie string) {
 		n.request(1, cookie, func(s *Current) error { return s.Logout(t.Context()) })
 	}
-	request := func(handler func(*Current)) func(*testing.T, *nodes, string) {
+	request := func(handler func(*Current) error) func(*testing.T, *nodes, string) {
 		return func(_ *testing.T, n *nodes, cookie string) { n.request(1, cookie, handler) }
 	}
 	for name, test := range map[string]struct {
