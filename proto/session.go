@@ -1,16 +1,20 @@
 package proto
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 const (
 	sessionSchema   = 2
 	sessionFields   = 29
-	sessionAppended = 5
+	sessionAppended = 4
 	leaseFields     = 5
 	endFields       = 4
 	graceFields     = 4
 	noticeFields    = 4
 	repeatFields    = 2
+	rememberFields  = 2
 )
 
 // Lease is a lock on a session: until it expires, only its holder may change the session's attributes. A Lease is
@@ -33,6 +37,7 @@ type End struct {
 	Deleted   bool      // the record is a tombstone; otherwise it has the state from before a rotation
 	Successor string    // the ID that a login or rotation issued in its place, if any
 	Until     time.Time // the end of the grace period after that
+	Repeat    *Repeat   // nil unless that login may be repeated
 }
 
 // Grace lists what has been written since a rotation, which requests with the previous ID may not change. Like a
@@ -58,6 +63,12 @@ type Notice struct {
 type Repeat struct {
 	Shown  []string // the attributes that later requests with the old ID still see: its CSRF tokens
 	Issued Version  // the first version of the login's session
+}
+
+// RememberMe is a record's part in a "remember me" login. Like a [Lease], it is immutable.
+type RememberMe struct {
+	Token   string // the ID of the token that logs this session's device in again
+	IsToken bool   // the record is such a token: it has a user and a timeout like a session, but no attributes
 }
 
 // Session is a session record. Decoded records are shared between requests, so modify only a [Session.Clone].
@@ -107,12 +118,8 @@ type Session struct {
 	LockedChange Version
 
 	// Application names the application whose session this is. It is empty if the session's creator has named none.
-	Application string
-	// RememberToken is the ID of the token that logs this session's device in again, if there is one.
-	RememberToken string
-	// IsToken marks the record of such a token. It has a user and a timeout like a session, but no attributes.
-	IsToken bool
-	Repeat  *Repeat // nil unless End is set
+	Application Name
+	Remember    *RememberMe // nil for most sessions
 
 	newer *NewerElements
 }
@@ -121,6 +128,17 @@ type Session struct {
 func (s *Session) Clone() *Session {
 	c := *s
 	return &c
+}
+
+// IsToken reports whether the record is a remember token.
+func (s *Session) IsToken() bool { return s.Remember != nil && s.Remember.IsToken }
+
+// RememberToken returns the ID of the session's remember token, or "".
+func (s *Session) RememberToken() string {
+	if s.Remember == nil {
+		return ""
+	}
+	return s.Remember.Token
 }
 
 // LoggedIn returns the time of the last login, or Created if there was none.
@@ -204,13 +222,16 @@ func (s *Session) wire(c *Codec) {
 	if c.Appended(1) {
 		c.Version(&s.LockedChange)
 	}
-	if c.Appended(4) {
-		c.String(&s.Application)
-		c.String(&s.RememberToken)
-		c.Bool(&s.IsToken)
-		if optional(c, &s.Repeat, repeatFields) {
-			c.strings(&s.Repeat.Shown)
-			c.Version(&s.Repeat.Issued)
+	if c.Appended(3) {
+		c.name(&s.Application)
+		if optional(c, &s.Remember, rememberFields) {
+			c.String(&s.Remember.Token)
+			c.Bool(&s.Remember.IsToken)
+		}
+		end := cmp.Or(s.End, &End{})
+		if optional(c, &end.Repeat, repeatFields) {
+			c.strings(&end.Repeat.Shown)
+			c.Version(&end.Repeat.Issued)
 		}
 	}
 	c.Newer(&s.newer)

@@ -52,7 +52,7 @@ type UserSession struct {
 	Expires bool
 
 	Application string // as in Session
-	IsToken     bool   // as in Session
+	IsToken     bool   // as in RememberMe
 }
 
 // Clone returns a mutable copy.

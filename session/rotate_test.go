@@ -256,8 +256,7 @@ func TestRotateIsNotOverwrittenByWaiter(t *testing.T) {
 
 func TestLoginConcurrent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		// On a locked path, only one login ends up with the values.
-		for locking, wantCarts := range map[sessiondb.Locking]int32{sessiondb.Optimistic: 10, sessiondb.Exclusive: 1} {
+		for _, locking := range []sessiondb.Locking{sessiondb.Optimistic, sessiondb.Exclusive} {
 			n := newNodes(t, func(o *sessiondb.Options) { o.Locking = locking })
 			id := n.create(0, map[string]string{"cart": "book"}).ID()
 			handler := func(node int) http.Handler {
@@ -300,8 +299,8 @@ func TestLoginConcurrent(t *testing.T) {
 					carts++
 				}
 			}
-			if carts != wantCarts {
-				t.Errorf("with locking %v, %d logins kept the cart, want %d", locking, carts, wantCarts)
+			if carts != 1 {
+				t.Errorf("with locking %v, %d logins kept the cart, want 1", locking, carts)
 			}
 			n.close()
 		}

@@ -17,6 +17,8 @@ import (
 	"klatch/internal/testkit/growth"
 )
 
+const sampleToken = "a-remember-token-of-bob"
+
 // samples has valid request bodies for each route. A group in angle brackets can repeat, with # standing for its
 // number. The routes below /v1/session use the samples of /v1/sessions/{id}.
 var samples = map[string][]string{
@@ -34,6 +36,12 @@ var samples = map[string][]string{
 	"PUT /v1/sessions/{id}/lock":    {""},
 	"DELETE /v1/sessions/{id}/lock": {""},
 	"POST /v1/sessions/{id}/rotate": {`{"user":"bob"}`},
+
+	"PUT /v1/sessions/{id}/remember": {
+		`{"token":"another-` + sampleToken + `","idle":"1h"}`, `{"token":"` + sampleToken + `"}`,
+	},
+	"GET /v1/remember":    {""},
+	"DELETE /v1/remember": {""},
 
 	"GET /v1/sessions":  {""},
 	"GET /v1/users":     {""},
@@ -161,9 +169,17 @@ func prepareRoute(r *rig, route, body string, d data, n int) func() {
 	attributes := "{" + growth.Repeat(`"a#":1`, ",", d.attributes) + "}"
 	must("PUT", "/v1/documents/bob", attributes)
 	must("PUT", "/v1/tenants/bob", `{"hosts":["bob.test"]}`)
-	created := must("POST", "/v1/sessions", `{"attributes":`+attributes+"}")
+	remembers, user := strings.HasSuffix(route, "/remember"), ""
+	if remembers {
+		user = `"user":"bob",`
+	}
+	created := must("POST", "/v1/sessions", "{"+user+`"attributes":`+attributes+"}")
 	cookie, _ := http.ParseSetCookie(created.Get(setCookieHeader))
 	header := http.Header{sessionHeader: {cookie.Value}}
+	if remembers {
+		send(r.t.Context(), "PUT", rememberPath, `{"token":"`+sampleToken+`","idle":"1h"}`, header)
+		header.Set(rememberHeader, sampleToken)
+	}
 	method, path, _ := strings.Cut(route, " ")
 	if strings.HasSuffix(path, "/lock") && method != "POST" {
 		header.Set(lockHeader, must("POST", created.Get("Location")+"/lock", "").Get(lockHeader))

@@ -3,6 +3,7 @@ package api
 import (
 	"crypto/rand"
 	"fmt"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -158,5 +159,27 @@ func TestDeviceKeepsItsTokenWhenItEvictsItsOwnSession(t *testing.T) {
 		r.logIn(shop)
 		time.Sleep(time.Minute)
 		r.returnWith(409, d)
+	})
+}
+
+// The tabs overlap: one checks the token between another's login and its use of the token, and then evicts its session.
+func TestOverlappingTabsOfOneDeviceAreAllServed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.limitSessions(1, sessiondb.DropOldest)
+		d := r.rememberedDevice()
+		use := func(cookie string) {
+			r.expect(204, "PUT", rememberPath, fmt.Sprintf(`{"token":%q}`, d.token), cookie, shop)
+		}
+		first, _ := r.logIn(shop)
+		var checking sync.WaitGroup
+		checking.Go(func() { r.expectRemembered(d, true) })
+		synctest.Wait()
+		second, _ := r.logIn(shop)
+		use(first)
+		use(second)
+		checking.Wait()
+		time.Sleep(time.Minute)
+		r.expectRemembered(d, true)
 	})
 }

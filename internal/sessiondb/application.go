@@ -50,7 +50,9 @@ func (a Application) covers(application string, isToken bool) bool {
 	return own && isToken == a.tokens
 }
 
-func (a Application) sees(s *proto.Session) bool { return a.covers(s.Application, s.IsToken) }
+func (a Application) sees(s *proto.Session) bool {
+	return a.covers(s.Application.String(), s.IsToken())
+}
 
 func (a Application) lists(s proto.UserSession) bool { return a.covers(s.Application, s.IsToken) }
 

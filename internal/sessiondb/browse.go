@@ -61,7 +61,7 @@ func (m *Manager) Browse(ctx context.Context, filter Filter, paging pager.Paging
 		s := Summary{
 			ID: found.Key.ID, User: r.User, Label: labels[found.Key.ID], Route: r.Route,
 			Created: r.Created, LastAccess: r.LastAccess, Expires: expires,
-			Application: r.Application, Bytes: found.Bytes, userEpoch: r.UserEpoch,
+			Application: r.Application.String(), Bytes: found.Bytes, userEpoch: r.UserEpoch,
 		}
 		return s, r.listed(m.application, epoch) && filter.matches(s, now)
 	}

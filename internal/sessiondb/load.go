@@ -51,7 +51,7 @@ func (o LoadOptions) use() use { return use{passive: o.Passive, byCookie: o.ByCo
 func (m *Manager) Load(ctx context.Context, id string, opts LoadOptions) (*Session, error) {
 	s, err := m.loadInto(ctx, new(Session), id, opts)
 	switch {
-	case err != nil || !s.hidden || s.record.Repeat != nil:
+	case err != nil || !s.hidden || s.record.End.Repeat != nil:
 		return s, err
 	case s.base.Value.replaced():
 		return nil, fmt.Errorf("%w: %w", ErrNotFound, ErrReplaced)
@@ -103,8 +103,8 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 	if !live || late {
 		s.Hide()
 	}
-	if live && late && entry.Value.Repeat != nil {
-		s.record.Repeat = entry.Value.Repeat
+	if live && late && entry.Value.End.Repeat != nil {
+		s.record.End.Repeat = entry.Value.End.Repeat
 		s.record.Attributes = shownOf(entry.Value)
 	}
 	s.noteRead(opts.Proof)

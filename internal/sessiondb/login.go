@@ -75,7 +75,7 @@ func (m *Manager) transit(ctx context.Context, s *Session, t *transition) (uncon
 		return unconfirmed, fmt.Errorf("saving the session: %w", err)
 	}
 	m.userWatch.observe(saved.Value.User)
-	if !p.repeated && !saved.Value.IsToken && (t.view.base == nil || p.startsOver) {
+	if !p.repeated && !saved.Value.IsToken() && (t.view.base == nil || p.startsOver) {
 		m.created.Add(1)
 		if m.userWatch.countCreation() {
 			m.opts.OnNoUsers(m.TenantName(), manySessions)

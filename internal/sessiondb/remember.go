@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"klatch/internal/clock"
 	"klatch/internal/record"
 	"klatch/proto"
 )
@@ -16,7 +17,7 @@ import (
 // while that token lives.
 //
 // A token is stored as an empty session of its user, so a revocation ends it like any other. No application sees it as
-// a session. The sessions of its device name it in RememberToken, and whatever logs one of them out ends the token
+// a session. The sessions of its device name it in Remember, and whatever logs one of them out ends the token
 // first: in the other order, a request in between would be logged in again.
 
 const (
@@ -24,6 +25,8 @@ const (
 	tokenMark = "\x01"
 	// evictedTokenLife is how long the token of an evicted session can still be taken over; see Manager.evictToken.
 	evictedTokenLife = 10 * time.Second
+	// takeoverWait is how long a check of such a token waits for that, and takeoverPoll how often it looks.
+	takeoverWait, takeoverPoll = time.Second, 25 * time.Millisecond
 )
 
 // tokens returns a manager for the remember tokens of m's application. They have a limit of their own for each user.
@@ -40,14 +43,20 @@ func tokenID(token Secret) string { return (tokenMark + token).ID() }
 // Remembered returns the user and the idle timeout of a remember token, and restarts that timeout. It returns
 // ErrNotFound if the token has ended, or a store error.
 func (m *Manager) Remembered(ctx context.Context, token Secret) (user string, idle time.Duration, err error) {
-	s, err := m.tokens().Load(ctx, tokenID(token), LoadOptions{Level: Latest})
-	switch {
-	case err != nil:
-		return "", 0, err
-	case s.Absolute() != 0: // see evictToken
-		return "", 0, ErrNotFound
+	for waited := time.Duration(0); waited < takeoverWait; waited += takeoverPoll {
+		s, err := m.tokens().Load(ctx, tokenID(token), LoadOptions{Level: Latest})
+		if err != nil {
+			return "", 0, err
+		}
+		if s.Absolute() == 0 { // see evictToken
+			return s.User(), s.Idle(), nil
+		}
+		// Another tab of the same browser may be logging in with it.
+		if err := clock.Sleep(ctx, takeoverPoll); err != nil {
+			return "", 0, err
+		}
 	}
-	return s.User(), s.Idle(), nil
+	return "", 0, ErrNotFound
 }
 
 // Forget ends a remember token. It is not an error if there is none.
@@ -73,7 +82,7 @@ func (m *Manager) IssueToken(ctx context.Context, id, proof string, token Secret
 		return err
 	}
 	tokens := m.tokens()
-	tokens.application.name = cmp.Or(m.application.name, owner.Value.Application)
+	tokens.application.name = cmp.Or(m.application.name, owner.Value.Application.String())
 	draft := Draft{Secret: tokenMark + token, Request: id, User: owner.Value.User, Idle: idle, Absolute: Never}
 	if _, err := tokens.Create(ctx, draft); err != nil {
 		return err
@@ -83,28 +92,30 @@ func (m *Manager) IssueToken(ctx context.Context, id, proof string, token Secret
 }
 
 // UseToken links a session to the remember token that has just logged it in. If the token has ended since the request
-// checked it, that login has undone a logout. UseToken then ends the session, and returns ErrLoggedOut. The other
-// errors are those of IssueToken.
+// checked it, that login has undone a logout. UseToken then ends the session, and returns ErrLoggedOut. It is no error
+// if only the session has ended, because the login of another tab may have evicted it.
 func (m *Manager) UseToken(ctx context.Context, id, proof string, token Secret) error {
 	owner, err := m.loggedIn(ctx, id, proof, Latest)
-	if err != nil {
+	if err != nil && !errors.Is(err, ErrGone) {
 		return err
 	}
-	user := owner.Value.User
 	_, err = m.tokens().Update(ctx, tokenID(token), LoadOptions{Level: Latest}, Request{}, func(s *Session) error {
-		if s.User() != user {
+		if owner != nil && s.User() != owner.Value.User {
 			return ErrGone
 		}
 		return s.SetTimeouts(0, Never) // undoes evictToken
 	})
-	if err == nil {
-		return m.link(ctx, id, proof, user, tokenID(token))
-	}
-	if !errors.Is(err, ErrNotFound) && !errors.Is(err, ErrGone) {
+	switch {
+	case errors.Is(err, ErrNotFound), errors.Is(err, ErrGone):
+		_, err = m.DeleteWith(ctx, id, DeleteOptions{Proof: proof})
+		return cmp.Or(err, ErrLoggedOut)
+	case err != nil || owner == nil:
 		return err
 	}
-	_, err = m.DeleteWith(ctx, id, DeleteOptions{Proof: proof})
-	return cmp.Or(err, ErrLoggedOut)
+	if err := m.link(ctx, id, proof, owner.Value.User, tokenID(token)); !errors.Is(err, ErrGone) {
+		return err
+	}
+	return nil
 }
 
 // loggedIn returns the live record of a session that has a user, and to which the request may save.
@@ -132,14 +143,14 @@ func (m *Manager) link(ctx context.Context, id, proof, user, token string) error
 			return err
 		case entry.Value.User != user:
 			return errUserChanged
-		case entry.Value.RememberToken == token:
+		case entry.Value.RememberToken() == token:
 			return nil
 		}
-		if err := m.endToken(ctx, entry.Value.RememberToken); err != nil {
+		if err := m.endToken(ctx, entry.Value.RememberToken()); err != nil {
 			return err
 		}
 		next := m.rules().nextRecord(entry)
-		next.RememberToken = token
+		next.Remember = &proto.RememberMe{Token: token}
 		_, err = m.sessions.rewrite(ctx, entry, next, proto.Touched{Key: entry.Value.key, Version: next.Version})
 		return err
 	})
@@ -148,17 +159,17 @@ func (m *Manager) link(ctx context.Context, id, proof, user, token string) error
 // endTokenBeforeDelete ends the token of the session that d is about to end.
 func (m *Manager) endTokenBeforeDelete(ctx context.Context, read fetched, d deletion) error {
 	last := read.chain.last().Value
-	if last.RememberToken == "" || !last.isLive() {
+	if last.RememberToken() == "" || !last.isLive() {
 		return nil
 	}
 	p, _ := m.rules().delete(read, d) // the caller gets any refusal from its own call
 	if len(p.sessions) == 0 || p.sessions[0].Key != last.key {
 		return nil
 	}
-	if d.evicts && m.evictToken(ctx, last.RememberToken) == nil {
+	if d.evicts && m.evictToken(ctx, last.RememberToken()) == nil {
 		return nil
 	}
-	return m.endToken(ctx, last.RememberToken)
+	return m.endToken(ctx, last.RememberToken())
 }
 
 // evictToken ends the token of an evicted session, unless a request that has already checked it goes on to use it. With
@@ -180,7 +191,7 @@ func (m *Manager) endTokenBeforeTransition(ctx context.Context, old chain, t *tr
 	last := old.last().Value
 	reaches := old[0].Value.isLive() || t.view.accessTo(old[0].Value) != mayRead
 	if reaches && (t.Unbind || (t.User != "" && t.User != last.User)) {
-		return m.endToken(ctx, last.RememberToken)
+		return m.endToken(ctx, last.RememberToken())
 	}
 	return nil
 }

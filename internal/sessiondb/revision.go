@@ -56,9 +56,9 @@ func (r *revision) Writes() []proto.Write { return r.Session.Writes }
 // Size implements record.Value.
 func (r *revision) Size() int {
 	// TestCachedSessionMemory compares the result with the heap.
-	const structs, grace, perWrite, perName = 400, 80, 16, 16
+	const structs, grace, perWrite, perName = 368, 80, 16, 16
 	size := structs + r.Attributes.Size() + perWrite*cap(r.Session.Writes) + len(r.User) + len(r.Route)
-	size += 8*cap(r.Saves) + len(r.Application) + len(r.RememberToken)
+	size += 8*cap(r.Saves) + len(r.RememberToken())
 	if r.Grace != nil {
 		size += grace
 		for _, name := range slices.Concat(r.Grace.Written, r.Grace.Added) {

@@ -130,7 +130,7 @@ func durability(base *storedRevision, next *proto.Session) store.Durability {
 // changesTerms reports whether next has another user, remember token or timeouts than base.
 func changesTerms(base *storedRevision, next *proto.Session) bool {
 	old := base.Value
-	return next.User != old.User || next.RememberToken != old.RememberToken ||
+	return next.User != old.User || next.RememberToken() != old.RememberToken() ||
 		next.Idle != old.Idle || next.Absolute != old.Absolute
 }
 
@@ -176,8 +176,8 @@ func (r commonRules) stampChange(key proto.Key, record *proto.Session, isNew boo
 
 // eventOf returns an event about record, without a version. Those of a remember token do not reach its user's topic.
 func eventOf(key proto.Key, record *proto.Session, cause proto.Cause) proto.Event {
-	event := proto.Event{Key: key, Cause: cause, Previous: record.Changed, Application: record.Application}
-	if !record.IsToken {
+	event := proto.Event{Key: key, Cause: cause, Previous: record.Changed, Application: record.Application.String()}
+	if !record.IsToken() {
 		event.User = record.User
 	}
 	return event
@@ -194,8 +194,10 @@ func (r commonRules) nextRecord(entry *storedRevision) *proto.Session {
 func (r rules) blankRecord(nonce uint64) *proto.Session {
 	now := r.now.Truncate(time.Millisecond) // records have millisecond precision
 	record := &proto.Session{Created: now, LastAccess: now, Nonce: nonce}
-	record.Application = r.application.name
-	record.IsToken = r.application.tokens
+	record.Application = proto.NameOf(r.application.name)
+	if r.application.tokens {
+		record.Remember = &proto.RememberMe{IsToken: true}
+	}
 	timeouts{idle: r.settings.Idle, absolute: r.settings.Absolute}.applyTo(record)
 	return record
 }

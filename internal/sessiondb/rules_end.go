@@ -104,7 +104,7 @@ func (r commonRules) reap(entry *storedRevision, revoker *userRecord, epoch prot
 	expiredBefore := func(at proto.Version) bool { return last.Expired(r.earliest) && expiredAt < at }
 	var revokedAt proto.Version
 	if revoker != nil {
-		revokedAt = proto.Version(revoker.revocation(last.Application).Epoch)
+		revokedAt = proto.Version(revoker.revocation(last.Application.String()).Epoch)
 	}
 	revoked := revoker != nil && !expiredBefore(revokedAt)
 	if revoked && revoker.lost { // a missing user's record may simply have expired along with the session
@@ -137,7 +137,9 @@ func (r commonRules) tombstone(last *revision) *proto.Session {
 	}
 	tombstone.DeletedBy = last.DeletedBy
 	tombstone.Application = last.Application
-	tombstone.IsToken = last.IsToken
+	if last.IsToken() {
+		tombstone.Remember = last.Remember
+	}
 	// A chain stops before a record without Grace. Logins and logouts in flight under the previous ID must still reach
 	// this tombstone.
 	if last.Grace != nil {

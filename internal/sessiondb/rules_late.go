@@ -47,7 +47,7 @@ func (t *transition) repeatOf(own *revision, next *proto.Session) *proto.Repeat 
 // shownOf returns the attributes of an alias that a late request sees.
 func shownOf(alias *revision) proto.Attributes {
 	shown := map[string]Value{}
-	for _, name := range alias.Repeat.Shown {
+	for _, name := range alias.End.Repeat.Shown {
 		if value, exists := alias.Attributes.Get(name); exists {
 			shown[name] = value
 		}
@@ -67,27 +67,60 @@ func (t *transition) repeatsLogin(old chain) bool {
 	return lease == nil || lease.Writer != 0 || lease.Token == t.Lease
 }
 
-// undoesLogin reports whether t is a late login that takes the place of the first. It continues from the guest's
-// attributes, and ends the first login's session, so that a voucher is never in two sessions. That is possible only if
-// the first login has used up none of those attributes, and no request has changed its session since.
-func (r rules) undoesLogin(old chain, t *transition) bool {
-	if !t.repeatsLogin(old) || old.last().Value.key == t.key { // a retry finds the session of its own first attempt
-		return false
+// repetition is what a login does about an earlier automatic login from the same guest's ID. The stock store would have
+// one session for both, so the guest's voucher must not end up in two.
+type repetition uint8
+
+const (
+	separate   repetition = iota // no rule of this file applies
+	shares                       // it continues from the guest's session, which has nothing of value
+	supersedes                   // it continues from the guest's session, and ends that of the first login
+)
+
+// repetitionOf returns an error for an early login that would copy a guest's values, but cannot undo the first login.
+func (r rules) repetitionOf(old chain, t *transition) (repetition, error) {
+	// A retry finds the session of its own first attempt.
+	if len(old) < 2 || !old.live() || old[0].Value.End.Repeat == nil || old[1].Value.key == t.key {
+		return separate, nil
 	}
-	alias, first := old[0].Value, old[1].Value
-	if t.view.accessTo(alias) != mayRead || alias.Repeat == nil || first.Changed != alias.Repeat.Issued {
-		return false
+	alias := old[0].Value
+	early := t.view.accessTo(alias) != mayRead
+	if t.view.base == nil || (early && t.view.hidden) { // it starts from the empty session that it has seen
+		return separate, nil
 	}
+	hasValues := false
+	for name := range alias.Attributes.Sizes() {
+		hasValues = hasValues || r.isGuestValue(alias, name)
+	}
+	switch repeats := t.repeatsLogin(old) && (early || r.isUnspent(alias, old[1].Value)); {
+	case repeats && hasValues:
+		return supersedes, nil
+	case repeats:
+		return shares, nil
+	case early && hasValues && !t.LogoutOthers:
+		return separate, alias.gone()
+	}
+	return separate, nil
+}
+
+func (r rules) isGuestValue(alias *revision, name string) bool {
+	isToken := slices.Contains(alias.End.Repeat.Shown, name)
+	return alias.Attributes.Has(name) && !r.settings.isIndependent(name) && !isToken
+}
+
+// isUnspent reports whether the first login has used up none of the guest's values, and no request has changed its
+// session since. Only then may a late login have those values. An early one has read them anyway.
+func (r rules) isUnspent(alias, first *revision) bool {
 	for name := range alias.Attributes.Differences(first.Attributes) {
-		if alias.Attributes.Has(name) && !r.settings.isIndependent(name) && !slices.Contains(alias.Repeat.Shown, name) {
+		if r.isGuestValue(alias, name) {
 			return false
 		}
 	}
-	return true
+	return first.Changed == alias.End.Repeat.Issued
 }
 
-// undoLogin ends the session of the first login; see undoesLogin. Its tombstone names the second login's session, so
-// that a request with the first login's cookie is late too.
+// undoLogin ends the session of the first login. Its tombstone names the second login's session, so that a request with
+// the first login's cookie is late too.
 func (r rules) undoLogin(p *plan, first *storedRevision, end proto.End) {
 	end.Deleted = true
 	tombstone := r.tombstone(first.Value)

@@ -86,7 +86,7 @@ func (r rules) forTransition(read fetched, t *transition) rules {
 	if r.application.name != "" || t.creation || len(read.chain) == 0 {
 		return r
 	}
-	if name := read.chain[0].Value.Application; name != "" {
+	if name := read.chain[0].Value.Application.String(); name != "" {
 		r.application = Application{name: name, unnamed: true}
 	}
 	return r
@@ -113,11 +113,14 @@ func (r rules) transition(read fetched, t *transition) (plan, error) {
 	if err := t.checkOrigin(read, r.application.name); err != nil {
 		return plan{}, err
 	}
-	undoes := r.undoesLogin(old, t)
-	if undoes {
+	repeats, err := r.repetitionOf(old, t)
+	if err != nil {
+		return plan{}, err
+	}
+	if repeats == supersedes {
 		read.dead = append(slices.Clip(read.dead), old.last().Value.key.ID)
 	}
-	next, startsOver, err := inherit(read, t, undoes)
+	next, startsOver, err := inherit(read, t, repeats)
 	if err != nil {
 		return plan{}, err
 	}
@@ -181,7 +184,7 @@ func (r rules) transition(read fetched, t *transition) (plan, error) {
 	if t.inPlace {
 		r.confirm(&p, t.key)
 	} else if len(old) > 0 {
-		r.retire(&p, old, next, t, undoes)
+		r.retire(&p, old, next, t, repeats)
 	}
 	if previous := read.previousUser; previous != nil {
 		if user := unlist(previous.Value, t.view.id); user != nil {
@@ -218,10 +221,9 @@ func (r rules) repeatTransition(read fetched, t *transition) (plan, error) {
 
 // inherit decides what the resulting session takes over from the old one. It returns a clone of the record to continue
 // from, or an error that refuses the transition. If startsOver is set, the caller must drop that record's content.
-// undoes is the result of undoesLogin.
 //
 // checkOrigin has already refused the logins that would undo another request's logout.
-func inherit(read fetched, t *transition, undoes bool) (next *proto.Session, startsOver bool, err error) {
+func inherit(read fetched, t *transition, repeats repetition) (next *proto.Session, startsOver bool, err error) {
 	view, old := &t.view, read.chain
 	// A login with a new ID can do without a live session, because the application has authenticated the user. A mere
 	// rotation or a change in place has nothing to go on but the old session.
@@ -270,7 +272,7 @@ func inherit(read fetched, t *transition, undoes bool) (next *proto.Session, sta
 		if err := cmp.Or(checkVersion(next, t.IfMatch), checkLease(next, t.lock, read)); err != nil {
 			return nil, false, err
 		}
-	case old.live() && (early || undoes), revoked && early && t.logsInAs(own.User):
+	case old.live() && (early || repeats != separate), revoked && early && t.logsInAs(own.User):
 		// The ID has ended, but its record still has attributes that this login may keep.
 		//
 		// Either the record is an alias, and the form was submitted twice. The login continues from the alias and never
@@ -281,9 +283,8 @@ func inherit(read fetched, t *transition, undoes bool) (next *proto.Session, sta
 		next.End = nil
 		next.Notice = nil
 		next.DeletedBy = 0
-		next.Repeat = nil
-		if undoes { // so that the first login's token ends once this login gets its own
-			next.RememberToken = old.last().Value.RememberToken
+		if repeats == supersedes { // so that the first login's token ends once this login gets its own
+			next.Remember = old.last().Value.Remember
 		}
 	default:
 		// The session was logged out, has expired, or was revoked and the case above does not apply. Or the ID is an
@@ -363,7 +364,7 @@ func (r rules) changeUser(next *proto.Session, t *transition) {
 		next.Grace = &proto.Grace{Cleared: true}
 	}
 	next.User = t.User
-	next.RememberToken = ""
+	next.Remember = nil
 	unbound := moment(r.clock.Next(next.Unbound), r.shared)
 	if !inFuture(next.Unbound, r.shared) {
 		unbound = max(unbound, next.Unbound+1) // see origin.predatesUserOf
@@ -376,14 +377,15 @@ func (r rules) changeUser(next *proto.Session, t *transition) {
 func (r rules) list(p *plan, next *proto.Session, read fetched, t *transition) (err error) {
 	next.User = cmp.Or(t.User, next.User)
 	if next.User == "" {
-		next.Application = r.application.name
+		next.Application = proto.NameOf(r.application.name)
 		return nil
 	}
 	known := read.user.Value
 	if !t.logsInAs(next.User) && t.view.base != nil && known.revokesSession(next) {
 		return ErrGone
 	}
-	next.Application = r.application.name // only now, because it decides which revocations have ended the old session
+	// This comes only now, because the application decides which revocations have ended the old session.
+	next.Application = proto.NameOf(r.application.name)
 	own := listingOf(t.key.ID, next, r.now)
 	own.Label = t.Label
 	own.Parent = next.Parent
@@ -398,7 +400,7 @@ func (r rules) list(p *plan, next *proto.Session, read fetched, t *transition) (
 	user := known.Clone()
 	switch {
 	case t.LogoutOthers || known.lost:
-		user = r.revoke(known, next.Application, origin{})
+		user = r.revoke(known, r.application.name, origin{})
 		user.Sessions = append(slices.DeleteFunc(user.Sessions, t.isOwn), own)
 	case i >= 0 && !t.authenticates():
 		user.Sessions[i] = own
@@ -429,7 +431,7 @@ func (r rules) list(p *plan, next *proto.Session, read fetched, t *transition) (
 
 // retire makes the record of the old ID name next as its successor. Even without a grace period, that keeps requests
 // with the old cookie from starting a session, whose cookie would replace the new one.
-func (r rules) retire(p *plan, old chain, next *proto.Session, t *transition, undoes bool) {
+func (r rules) retire(p *plan, old chain, next *proto.Session, t *transition, repeats repetition) {
 	entry := old[0]
 	own := entry.Value
 	end := &proto.End{At: moment(r.clock.Next(0), r.shared), Successor: t.key.ID, Until: r.now.Add(rotateGrace)}
@@ -460,15 +462,18 @@ func (r rules) retire(p *plan, old chain, next *proto.Session, t *transition, un
 		}
 		r.end(p, entry, tombstone, proto.Destroyed)
 	case t.isCurrent(old):
-		retired.Repeat = t.repeatOf(own, next)
+		end.Repeat = t.repeatOf(own, next)
 		event := eventOf(own.key, own.Session, proto.Rotated)
 		event.Version = retired.Version
 		r.put(p, r.newWrite(own.key, entry, retired, event))
 	case next.Grace != nil && own.isAlias():
 		// A repeated login takes over the alias, without extending the grace period; see issue.
-		if undoes {
+		if repeats == supersedes {
 			r.undoLogin(p, old.last(), *end)
-			retired.Repeat = &proto.Repeat{Shown: own.Repeat.Shown, Issued: next.Changed}
+		}
+		end.Repeat = own.End.Repeat
+		if repeats != separate {
+			end.Repeat = &proto.Repeat{Shown: own.End.Repeat.Shown, Issued: next.Changed}
 		}
 		end.At, end.Until = own.End.At, own.End.Until
 		r.put(p, r.newWrite(own.key, entry, retired))

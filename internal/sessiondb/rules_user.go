@@ -70,7 +70,7 @@ func (u *userRecord) revokes(application string, epoch uint64) bool {
 
 // revokesSession is revokes for the record of a session.
 func (u *userRecord) revokesSession(s *proto.Session) bool {
-	return u.revokes(s.Application, s.UserEpoch)
+	return u.revokes(s.Application.String(), s.UserEpoch)
 }
 
 // revoke returns the record that revokes a user's sessions in an application, or in all if that is empty. by is the
@@ -228,7 +228,7 @@ func (p *plan) relist(w *revisionWrite, known *storedUser) error {
 
 // listingOf returns the entry of a session on its user's list.
 func listingOf(id string, s *proto.Session, bound time.Time) proto.UserSession {
-	return proto.UserSession{ID: id, Bound: bound, Application: s.Application, IsToken: s.IsToken}
+	return proto.UserSession{ID: id, Bound: bound, Application: s.Application.String(), IsToken: s.IsToken()}
 }
 
 // userDeadline returns until when a user's record is needed, or false if that is forever.

@@ -257,7 +257,7 @@ func (s *Session) SetTimeouts(idle, absolute time.Duration) error {
 func (s *Session) User() string { return s.baseRecord().User }
 
 // Application returns the name of the session's application, or "" if it has none.
-func (s *Session) Application() string { return s.baseRecord().Application }
+func (s *Session) Application() string { return s.baseRecord().Application.String() }
 
 // Lease returns the lease that the session had when it was loaded, or nil. It may have expired. Do not modify it.
 func (s *Session) Lease() *proto.Lease { return s.baseRecord().Lease }

@@ -89,7 +89,7 @@ func (u UserIndex) Devices(ctx context.Context, name string) ([]Device, error) {
 		case err != nil:
 			return nil, err
 		case entry.Value.isLive() && u.application.sees(entry.Value.Session): // a rotation may just have ended the ID
-			device.Application = entry.Value.Application
+			device.Application = entry.Value.Application.String()
 			device.LastAccess = view(entry).LastAccess()
 			device.Route = entry.Value.Route
 			devices = append(devices, device)

@@ -131,7 +131,7 @@ func (s *sessionCounter) count(ctx context.Context, space string) (int, error) {
 	var lastID string
 	err = store.ListRange(ctx, s.host.ScanStore, sample, func(key proto.Key, stored store.Record) error {
 		session, err := proto.DecodeSession(stored.Value)
-		counts := err == nil && session.End == nil && !session.IsToken && session.TenantEpoch >= epoch
+		counts := err == nil && session.End == nil && !session.IsToken() && session.TenantEpoch >= epoch
 		if counts && !s.host.Records.Dead(key, stored.Value) {
 			live++
 		}

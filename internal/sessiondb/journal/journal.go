@@ -189,7 +189,7 @@ func (j *Journal) Ends(key proto.Key, s *proto.Session) bool {
 	}
 	return slices.ContainsFunc(j.users[proto.NewKey(key.Tenant, proto.KindUser, s.User)], func(l proto.Logout) bool {
 		// After a rollback, Ann logs in again under the revoked epoch. Only its time tells that login apart.
-		return s.UserEpoch <= l.Login && Reaches(l, s.Application, s.LoggedIn())
+		return s.UserEpoch <= l.Login && Reaches(l, s.Application.String(), s.LoggedIn())
 	})
 }
 

@@ -464,8 +464,14 @@ func (m *model) login(r *request, user string, made change) status {
 	switches := r.reachesSession() && old.user != "" && old.user != user
 	// A repeated login takes over the grace period, unless a client needs the old secret to release its lock.
 	repeated := r.reachesSession() && old.next.live() && old.next.user == user && !old.next.lockedRemotely(r)
-	undoes := repeated && !r.early && old.mayUndoLogin()
-	keep = keep || undoes
+	// After a guest's login through the middleware, the guest's values are in only one session.
+	followsAutomatic := r.reachesSession() && old.ended && old.repeat != 0 && (!r.early || r.hidden != old)
+	takesOver := followsAutomatic && repeated && (r.early || old.mayUndoLogin())
+	undoes := takesOver && len(old.values) > 0
+	if followsAutomatic && r.early && !takesOver && len(old.values) > 0 {
+		return conflict
+	}
+	keep = keep || takesOver
 	content := m.empty()
 	if keep {
 		content = old.state
@@ -502,7 +508,7 @@ func (m *model) login(r *request, user string, made change) status {
 	if old.live() || repeated {
 		m.link(old, s, c)
 	}
-	if isAutomatic || undoes {
+	if isAutomatic || takesOver {
 		old.repeat = s.revision
 	}
 	if resumes {

@@ -48,7 +48,7 @@ func (c *contents) addSession(one bulk.Record, value []byte, now time.Time) {
 		return
 	}
 	session := backupSession{
-		login: loginOf(s), user: s.User, application: s.Application, userEpoch: s.UserEpoch,
+		login: loginOf(s), user: s.User, application: s.Application.String(), userEpoch: s.UserEpoch,
 		tenantEpoch: s.TenantEpoch, loggedIn: proto.VersionAt(s.LoggedIn()), idle: s.Idle,
 		expired: !one.Expires.IsZero() && one.Expires.Before(now), storedSince: s.Version.Time(),
 	}
