@@ -9,7 +9,7 @@ from django.http import HttpResponse
 from django.test import Client
 from django.urls import re_path
 
-from klatch import client
+from klatch.client import client
 from klatch.django import KlatchError
 from klatch.django.conf import get_client
 

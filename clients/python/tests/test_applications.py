@@ -13,7 +13,7 @@ from django.utils import timezone
 import klatch.django
 import klatch.flask
 from klatch.django.conf import get_client
-from klatch.remote import RemoteSession
+from klatch.session.remote import RemoteSession
 
 from . import ADMIN_ADDRESSES, BINARY, NODE
 from . import browser as django_browser

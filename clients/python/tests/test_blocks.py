@@ -15,7 +15,7 @@ from django.test import SimpleTestCase, TestCase
 
 from klatch.client import Client
 from klatch.django import KlatchError, SessionStore
-from klatch.remote import RemoteSession
+from klatch.session.remote import RemoteSession
 
 from .browser import Browser, call, crash, is_locked, load, login, put, recorded_calls
 
@@ -365,7 +365,7 @@ class TaskTests(SimpleTestCase):
         self.assertRaisesMessage(SynchronousOnlyOperation, "async with", self.session.lock().__enter__)
 
     def test_wait_for_a_turn_is_bounded(self):
-        with mock.patch("klatch.turns.TURN_TIMEOUT", 0), ThreadPoolExecutor(1) as pool:
+        with mock.patch("klatch.session.turns.TURN_TIMEOUT", 0), ThreadPoolExecutor(1) as pool:
             pool.submit(int).result()  # a thread that starts in the block may inherit its context
             with self.session.lock():
                 self.assertRaisesMessage(KlatchError, "locked block", pool.submit(self.session.lock().__enter__).result)

@@ -19,11 +19,11 @@ from django.core.exceptions import ImproperlyConfigured
 from django.test import SimpleTestCase
 from django.views.debug import ExceptionReporter
 
-from klatch.cluster import Cluster, Settings, sort_addresses
-from klatch.connection import Request, time_until
+from klatch.client.cluster import Cluster, Settings, sort_addresses
+from klatch.client.connection import Request, time_until
+from klatch.client.pool import Kind, Pool
 from klatch.django import KlatchError, SessionMiddleware, health
 from klatch.django.conf import RedactedClient
-from klatch.pool import Kind, Pool
 
 from . import NODE
 from .browser import Browser, load, login, put
@@ -43,12 +43,12 @@ class FakeClusterCase(SimpleTestCase):
         self.enterContext(mock.patch.object(Cluster, "start"))
         self.clock = Clock()
         for module in ("address", "call", "client", "cluster"):
-            self.enterContext(mock.patch(f"klatch.{module}.time", self.clock))
+            self.enterContext(mock.patch(f"klatch.client.{module}.time", self.clock))
         # A socket's timeout is real, and must not expire on a slow machine.
         self.fake_timeouts = self.enterContext(contextlib.ExitStack())
         fakes = {"time": self.clock, "time_until": lambda deadline: time_until(deadline) + 600}
         for module in ("connection", "pool"):
-            self.fake_timeouts.enter_context(mock.patch.multiple(f"klatch.{module}", **fakes))
+            self.fake_timeouts.enter_context(mock.patch.multiple(f"klatch.client.{module}", **fakes))
 
     def node(self, name, *script, tls=None):
         node = self.enterContext(FakeNode(name, script, tls))
@@ -243,7 +243,7 @@ class CallTests(FakeClusterCase):
 
     def test_wait_for_a_lock_does_not_prolong_an_outage(self):
         self.connect(self.node("a", unavailable))
-        with mock.patch("klatch.call._random.uniform", min):
+        with mock.patch("klatch.client.call._random.uniform", min):
             self.assertRaises(KlatchError, self.lock)
         self.assertEqual([*self.clock.pauses[:7], self.clock.now], [0.025, 0.05, 0.1, 0.2, 0.4, 0.5, 0.5, 10])
 
@@ -342,7 +342,7 @@ class CallTests(FakeClusterCase):
         self.connect(self.node("b", partial), self.node("b", partial), self.node("a"))
         self.save()
 
-    @mock.patch("klatch.pool.MAX_IN_FLIGHT", 2)
+    @mock.patch("klatch.client.pool.MAX_IN_FLIGHT", 2)
     def test_connections_are_bounded_and_waiters_have_their_own(self):
         waiting = queue.Queue()
         node = self.node("a", lambda request: locked(request) if request.body["wait"] == "0s" else waiting.put(request))
@@ -503,7 +503,7 @@ class ClusterTests(FakeClusterCase):
         node.probe = hang
         script = (
             "import django.conf; django.conf.settings.configure(KLATCH={'TIMEOUT': 600});"
-            "from klatch import address; from klatch.django import conf;"
+            "from klatch.client import address; from klatch.django import conf;"
             "address.PROBE_TIMEOUT = 3600; conf.get_client().call('GET /', '', {})"
         )
         env = {"KLATCH_NODES": str(node), "http_proxy": "http://127.0.0.1:1"}

@@ -13,8 +13,8 @@ from django.http import StreamingHttpResponse
 from django.middleware.csrf import get_token
 from django.test import RequestFactory, SimpleTestCase, modify_settings, override_settings
 
-from klatch.address import Address
-from klatch.connection import Response
+from klatch.client.address import Address
+from klatch.client.connection import Response
 from klatch.django import KlatchError, SessionMiddleware, SessionStore
 
 from . import NODE, start_node

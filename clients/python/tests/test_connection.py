@@ -6,7 +6,7 @@ from unittest import TestCase, mock
 
 import h11
 
-from klatch.connection import Connection, Request, Response
+from klatch.client.connection import Connection, Request, Response
 
 from . import SEQUENCES
 
@@ -81,5 +81,5 @@ class ResponseTests(TestCase):
             self.assertRaises(ConnectionError, receive, self.sized * 2)
 
     def test_parser_does_not_swallow_the_exception_of_a_signal_handler(self):
-        with mock.patch("klatch.connection._Reader.on_body", side_effect=SystemExit):
+        with mock.patch("klatch.client.connection._Reader.on_body", side_effect=SystemExit):
             self.assertRaises(SystemExit, receive, self.sized)

@@ -13,7 +13,7 @@ import gevent.monkey
 from django.conf import settings
 
 settings.configure()
-from klatch.pool import Kind, Pool, Request
+from klatch.client.pool import Kind, Pool, Request
 
 gevent.monkey.patch_all()  # after the import, as with gunicorn --preload
 

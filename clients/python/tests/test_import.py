@@ -101,7 +101,10 @@ class ImportTests(TestCase):
         for _ in range(5):
             store_in_database(a=1)
         output = io.StringIO()
-        with mock.patch("klatch.importing._BATCH_SIZE", 2), mock.patch("klatch.importing.time") as clock:
+        with (
+            mock.patch("klatch.session.importing._BATCH_SIZE", 2),
+            mock.patch("klatch.session.importing.time") as clock,
+        ):
             clock.monotonic.side_effect = [0, 20, 40]
             call_command("klatch_import_sessions", stdout=output)
         want = ["Importing 5 sessions.", "2 of 5 sessions, about 30 s left.", "4 of 5 sessions, about 10 s left."]

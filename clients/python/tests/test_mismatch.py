@@ -10,7 +10,7 @@ import time
 from django.test import SimpleTestCase
 
 from klatch.client import Client, KlatchError
-from klatch.cluster import Settings
+from klatch.client.cluster import Settings
 
 from . import BINARY, NODE, start_node
 from .fake_nodes import respond

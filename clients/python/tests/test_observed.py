@@ -5,7 +5,7 @@ import operator
 import pickle
 from unittest import TestCase
 
-from klatch.observed import Accesses, ObservedDict, unobserved
+from klatch.session.observed import Accesses, ObservedDict, unobserved
 
 # Each use of d = {"a": 1, "b": 2}, with the keys that it reads, what it lists, and the keys that it writes.
 USES = [

@@ -8,8 +8,8 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from unittest import TestCase, mock
 
-from klatch.connection import Request, Response
-from klatch.pool import Kind, Pool
+from klatch.client.connection import Request, Response
+from klatch.client.pool import Kind, Pool
 
 from .fake_nodes import Clock
 
@@ -46,7 +46,7 @@ class PoolTests(TestCase):
         self.clock = Clock()
         self.waiting = threading.Semaphore(0)
         clock = {"time": self.clock, "call_time": self.clock.monotonic, "time_until": self.time_until}
-        self.enterContext(mock.patch.multiple("klatch.pool", **clock))
+        self.enterContext(mock.patch.multiple("klatch.client.pool", **clock))
         self.timeouts = []
         self.dial_time = 0
         self.results = queue.Queue()  # of dials
@@ -236,7 +236,7 @@ class SignalTests(TestCase):
         def send(pool):
             pool.send(Request("GET", "/", {}), Kind.ORDINARY, 60, 60, lambda response: True)
 
-        self.enterContext(mock.patch("klatch.pool.MAX_IN_FLIGHT", 1))
+        self.enterContext(mock.patch("klatch.client.pool.MAX_IN_FLIGHT", 1))
         for state in ("none", "idle", "stale", "broken"):
             for point in itertools.count():
                 first = FakeConnection()

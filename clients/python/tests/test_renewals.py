@@ -5,10 +5,10 @@ import queue
 import threading
 from unittest import TestCase, mock
 
-from klatch.renewals import Renewals
+from klatch.client.renewals import Renewals
 
 
-@mock.patch.multiple("klatch.renewals", RENEWAL_INTERVAL=0.01, MAX_RENEWALS=3)
+@mock.patch.multiple("klatch.client.renewals", RENEWAL_INTERVAL=0.01, MAX_RENEWALS=3)
 class RenewalsTests(TestCase):
     def test_hung_renewals_run_side_by_side_up_to_the_limit(self):
         def renew(number):

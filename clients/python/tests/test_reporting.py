@@ -56,7 +56,7 @@ class ReportingTests(SimpleTestCase):
 
     def test_ten_texts_are_logged_in_a_minute(self):
         clock = Clock()
-        with mock.patch("klatch.client.time", clock), self.assertLogs("klatch", "WARNING") as logs:
+        with mock.patch("klatch.client.client.time", clock), self.assertLogs("klatch", "WARNING") as logs:
             for now, want in ((0, 10), (59, 10), (60, 20)):
                 clock.now = now
                 for i in range(30):

@@ -15,7 +15,7 @@ from django.urls import path
 from django.utils.decorators import decorator_from_middleware
 
 from klatch.django import KlatchError, SessionMiddleware, SessionStore
-from klatch.locks import Lock
+from klatch.session.locks import Lock
 
 from .browser import Browser, call, crash, is_locked, load, put, run_steps
 from .test_blocks import block, increment, locked
@@ -179,8 +179,8 @@ class RequestEndTests(SimpleTestCase):
 
         released = threading.Event()
         self.enterContext(mock.patch.object(Lock, "release", release))
-        self.enterContext(mock.patch("klatch.locks.MAX_LOCK_TIME", 0))
-        self.enterContext(mock.patch("klatch.renewals.RENEWAL_INTERVAL", 0.01))
+        self.enterContext(mock.patch("klatch.session.locks.MAX_LOCK_TIME", 0))
+        self.enterContext(mock.patch("klatch.client.renewals.RENEWAL_INTERVAL", 0.01))
         views = [("/locked", [hang, increment]), ("/locked", [hang, block(crash)]), ("/", [block(hang, increment)])]
         for url, steps in views:
             browser = Browser(n=0)

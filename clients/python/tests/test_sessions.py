@@ -15,10 +15,10 @@ from django.core.signing import Signer
 from django.http import HttpResponse
 from django.test import AsyncRequestFactory, SimpleTestCase, override_settings
 
-from klatch.connection import Connection
+from klatch.client.connection import Connection
 from klatch.django import KlatchError, SessionMiddleware, SessionStore, logout_everywhere
 from klatch.django.codec import Codec
-from klatch.locks import Lock
+from klatch.session.locks import Lock
 
 from . import NODE, start_node
 from .browser import Browser, call, crash, is_locked, load, login, put, recorded_calls
@@ -280,7 +280,7 @@ class LoginTests(SimpleTestCase):
         for step in (call("flush"), replace):
             browser = Browser()
             browser.visit(login(5))
-            with self.subTest(step=step.__name__), mock.patch("klatch.remote.LOGOUT_MEMORY", 0):
+            with self.subTest(step=step.__name__), mock.patch("klatch.session.remote.LOGOUT_MEMORY", 0):
                 browser.visit(load, browser.meanwhile(logout), step, login(5), want=400)
 
     def test_request_may_go_on_after_deleting_its_key_through_another_store(self):
@@ -425,7 +425,7 @@ class LockTests(SimpleTestCase):
         def await_renewal(request):
             self.assertTrue(renewed.acquire(timeout=60))
 
-        with mock.patch("klatch.renewals.RENEWAL_INTERVAL", 0.01), mock.patch.object(Lock, "_call", observe):
+        with mock.patch("klatch.client.renewals.RENEWAL_INTERVAL", 0.01), mock.patch.object(Lock, "_call", observe):
             Browser(a=1).visit(await_renewal, await_renewal, put(a=2), path="/locked")
 
 

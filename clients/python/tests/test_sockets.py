@@ -22,12 +22,12 @@ from fastapi import WebSocket
 
 import klatch.asgi
 import klatch.django
-from klatch import watcher
+from klatch.client import watcher
+from klatch.client.watcher import Watch, Watcher
 from klatch.django.conf import get_client
 from klatch.flask.extension import config_of
-from klatch.remote import RemoteSession
-from klatch.sockets import login_of
-from klatch.watcher import Watch, Watcher
+from klatch.session.remote import RemoteSession
+from klatch.session.sockets import login_of
 
 from . import ADMIN_ADDRESSES, BINARY, NODE
 from . import browser as django

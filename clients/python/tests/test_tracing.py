@@ -7,16 +7,16 @@ from unittest import mock
 
 from opentelemetry import baggage, context, trace
 
-from klatch import tracing
 from klatch.asgi.greenlets import run_to_end
 from klatch.cache.steps import Send
+from klatch.client import tracing
 
 from .fake_nodes import ok
 from .test_client import FakeClusterCase, unavailable
 
 WITHOUT_OPENTELEMETRY = """
-import sys, klatch.tracing
-print(klatch.tracing.trace_headers(), [name for name in sys.modules if name.startswith("opentelemetry")])
+import sys, klatch.client.tracing
+print(klatch.client.tracing.trace_headers(), [name for name in sys.modules if name.startswith("opentelemetry")])
 """
 
 

@@ -1,7 +1,7 @@
 """Middleware that keeps request.session of Starlette and FastAPI in klatch."""
 
-from ..errors import KlatchError
-from ..users import UserSession
+from ..client.errors import KlatchError
+from ..session.users import UserSession
 from .functions import health, lock, logout_everywhere, logout_others, logout_session, reload, rotate, sessions_of
 from .middleware import SessionMiddleware
 

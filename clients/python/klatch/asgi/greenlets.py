@@ -17,7 +17,7 @@ from typing import Generic, TypeVar
 import anyio
 from greenlet import greenlet
 
-from ..waiting import set_current_waiter
+from ..client.waiting import set_current_waiter
 from .lag import LagMeter
 
 T = TypeVar("T")

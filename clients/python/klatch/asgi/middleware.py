@@ -15,9 +15,9 @@ from starlette.responses import PlainTextResponse, Response
 from starlette.status import WS_1013_TRY_AGAIN_LATER
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from ..errors import KlatchError
-from ..options import parse_paths
-from ..sockets import WatchedSocket
+from ..client.errors import KlatchError
+from ..client.options import parse_paths
+from ..session.sockets import WatchedSocket
 from ..web.codec import Codec
 from ..web.config import Config, UserSetting
 from ..web.session import error_headers

@@ -10,9 +10,9 @@ import starlette
 from starlette.types import Scope
 
 from ..client import LOCK_WAIT
-from ..errors import KlatchError
-from ..session import valid_idle
-from ..snapshot import Fields
+from ..client.errors import KlatchError
+from ..session.base import valid_idle
+from ..session.snapshot import Fields
 from ..web.codec import Codec
 from ..web.config import Config
 from ..web.data import SessionDict

@@ -9,7 +9,7 @@ docs/reference/clients.md#caches specifies them. The modules, from the top:
 - steps.py does all the waiting, in a thread or on an event loop. The modules above only decide what to do next.
 """
 
-from ..errors import KlatchError
+from ..client.errors import KlatchError
 from .api import Cache, Caches
 from .requests import ASGIMiddleware, WSGIMiddleware
 

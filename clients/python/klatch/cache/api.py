@@ -9,8 +9,8 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Any, TypeVar
 
 from ..client import Client
-from ..options import Options, parse_options, settings_of
-from ..process import clients_for
+from ..client.options import Options, parse_options, settings_of
+from ..client.process import clients_for
 from .application import Application
 from .memory import MemoryClient
 from .requests import Request

@@ -10,8 +10,8 @@ from concurrent.futures import Future
 from typing import Any
 
 from ..client import RECOVERY_TIME
-from ..cluster import logger
-from ..errors import KlatchError
+from ..client.cluster import logger
+from ..client.errors import KlatchError
 from .purges import Purges
 from .steps import Send, Steps, Wait, run_in_background
 

@@ -6,8 +6,8 @@ import threading
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from ..cluster import logger
-from ..errors import KlatchError
+from ..client.cluster import logger
+from ..client.errors import KlatchError
 from .steps import Send, Steps, run_in_background, sleep
 
 MAX_SCOPES = 1_024  # in one call

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from ..client import Client, Response, to_json
-from ..cluster import Settings, logger
+from ..client.cluster import Settings, logger
 
 
 class MemoryClient(Client):

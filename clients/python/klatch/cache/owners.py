@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from typing import Any
 
-from ..errors import KlatchError
+from ..client.errors import KlatchError
 from .steps import Send, Steps, Wait
 
 Fields = dict[str, Any]

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from cachetools import LRUCache
 
-from ..errors import KlatchError
+from ..client.errors import KlatchError
 from .checks import Check
 from .owners import batches_of
 from .purges import Entry

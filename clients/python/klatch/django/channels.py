@@ -5,7 +5,7 @@ import sys
 
 from django.core.exceptions import ImproperlyConfigured
 
-from ..sockets import Application, Message, Receive, Send, WatchedSocket
+from ..session.sockets import Application, Message, Receive, Send, WatchedSocket
 
 _USAGE = "AuthMiddlewareStack(klatch.django.WebSocketMiddleware(URLRouter(...)))"
 

@@ -10,7 +10,7 @@ from django.core.signals import request_started
 from django.dispatch import receiver
 from django.utils.module_loading import import_string
 
-from ..options import application_of
+from ..client.options import application_of
 from .cache import KlatchCache
 from .middleware import SessionMiddleware
 from .schemas import missing_site

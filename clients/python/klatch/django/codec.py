@@ -16,7 +16,7 @@ from django.utils.crypto import constant_time_compare
 from django.views.decorators.debug import sensitive_variables
 
 from ..client import to_json
-from ..codec import SIGNATURE, BaseCodec, is_valid_name
+from ..session.codec import SIGNATURE, BaseCodec, is_valid_name
 
 _SALT = "klatch_django"  # part of the stored format
 _SIGNED = "$signed"  # a signed item is stored as {"$signed": "its signed text"}

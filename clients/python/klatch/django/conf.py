@@ -13,9 +13,9 @@ from django.utils.module_loading import import_string
 from django.views.decorators.debug import sensitive_variables
 
 from ..client import Client, Response
-from ..options import application_of, new_client, parse_options, settings_of
-from ..process import ProcessClients
-from ..users import is_user_id, valid_user
+from ..client.options import application_of, new_client, parse_options, settings_of
+from ..client.process import ProcessClients
+from ..session.users import is_user_id, valid_user
 from .schemas import MISSING_SITE, missing_site, uses_django_tenants
 
 

@@ -12,7 +12,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db.models import QuerySet
 from django.utils import timezone
 
-from ..importing import ImportResult, import_all
+from ..session.importing import ImportResult, import_all
 from .codec import Codec
 from .conf import current_site, get_application, get_client, user_of
 from .schemas import refuse_shared_table, uses_django_tenants

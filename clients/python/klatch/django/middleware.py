@@ -20,9 +20,9 @@ from django.urls import get_resolver, get_urlconf
 from django.utils.cache import add_never_cache_headers
 from django.views import debug, defaults
 
-from ..block import uninterrupted
 from ..client import KlatchError
-from ..locks import REQUEST
+from ..session.block import uninterrupted
+from ..session.locks import REQUEST
 from .conf import get_application, get_client, get_options
 from .request import current_request, is_on_locked_path, locks_of, origin_of
 from .store import SessionStore, UnlockedBlock, check_django

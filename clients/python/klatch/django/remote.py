@@ -2,10 +2,10 @@
 
 from django.contrib.sessions.backends.base import CreateError
 
-from ..errors import KlatchError
-from ..locks import Locks
-from ..remote import RemoteSession
-from ..snapshot import Fields
+from ..client.errors import KlatchError
+from ..session.locks import Locks
+from ..session.remote import RemoteSession
+from ..session.snapshot import Fields
 from .conf import current_site, get_application, get_client
 
 

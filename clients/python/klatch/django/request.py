@@ -10,10 +10,10 @@ from django.core.signals import setting_changed
 from django.dispatch import receiver
 from django.http import HttpRequest
 
-from ..block import enclosing_blocks
-from ..locks import Locks
-from ..paths import Paths
-from ..session import MAX_ROUTE_LENGTH
+from ..client.paths import Paths
+from ..session.base import MAX_ROUTE_LENGTH
+from ..session.block import enclosing_blocks
+from ..session.locks import Locks
 from .conf import get_options
 
 _ANCHORS = re.compile(r"^(\^|\\A)|(/\?)?(\$|\\[Zz])$")  # a pattern's ^ and $, and a /? before the $

@@ -20,13 +20,13 @@ from django.utils import timezone
 from django.utils.asyncio import async_unsafe
 from django.utils.crypto import get_random_string
 
-from ..block import Block, uninterrupted
 from ..client import KlatchError
-from ..locks import REQUEST, Locks
-from ..observed import Accesses, ObservedDict, unobserved
-from ..session import BaseSession, LockedBlock, valid_idle
-from ..snapshot import Fields
-from ..turns import Turns
+from ..session.base import BaseSession, LockedBlock, valid_idle
+from ..session.block import Block, uninterrupted
+from ..session.locks import REQUEST, Locks
+from ..session.observed import Accesses, ObservedDict, unobserved
+from ..session.snapshot import Fields
+from ..session.turns import Turns
 from .channels import require_middleware
 from .codec import Codec
 from .conf import current_site, get_options, user_of

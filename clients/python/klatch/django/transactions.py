@@ -24,8 +24,8 @@ from ..cache.puts import Ledger, Put
 from ..cache.requests import Request
 from ..cache.steps import run
 from ..cache.table import Table
-from ..cluster import logger
-from ..errors import KlatchError
+from ..client.cluster import logger
+from ..client.errors import KlatchError
 
 
 @dataclasses.dataclass(eq=False)

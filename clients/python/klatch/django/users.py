@@ -11,8 +11,8 @@ from django.conf import settings
 from django.contrib.sessions.backends.base import SessionBase
 from django.http import HttpRequest
 
-from ..remote import id_of, secret_of
-from ..users import UserSession, end_session, is_user_id, list_sessions, revoke, valid_user
+from ..session.remote import id_of, secret_of
+from ..session.users import UserSession, end_session, is_user_id, list_sessions, revoke, valid_user
 from .conf import current_site, require_users, user_of
 from .database import live_rows
 from .remote import SiteSession

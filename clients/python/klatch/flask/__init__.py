@@ -1,7 +1,7 @@
 """A Flask extension that keeps flask.session in klatch, and caches with a Flask application's settings."""
 
-from ..errors import KlatchError
-from ..users import UserSession
+from ..client.errors import KlatchError
+from ..session.users import UserSession
 from .caches import Caches
 from .extension import Klatch, SessionInterface
 from .functions import (

@@ -8,7 +8,7 @@ from flask import Flask
 from ..cache.api import BaseCaches, connect
 from ..cache.requests import WSGIMiddleware
 from ..client import Client
-from ..options import parse_options
+from ..client.options import parse_options
 
 
 class Caches(BaseCaches):

@@ -10,7 +10,7 @@ import flask
 from flask import Flask, Request, Response, sessions
 from werkzeug.exceptions import Conflict, ServiceUnavailable
 
-from ..errors import KlatchError
+from ..client.errors import KlatchError
 from ..web.codec import Codec
 from ..web.config import Config
 from ..web.session import error_headers

@@ -15,11 +15,11 @@ import flask
 from flask import current_app, sessions
 from itsdangerous import Signer
 
-from ..block import Block
-from ..importing import ImportResult, import_all
-from ..session import valid_idle
-from ..snapshot import Fields
-from ..users import UserSession
+from ..session.base import valid_idle
+from ..session.block import Block
+from ..session.importing import ImportResult, import_all
+from ..session.snapshot import Fields
+from ..session.users import UserSession
 from ..web.config import User
 from ..web.session import WebBlock
 from .extension import codec_of, config_of

@@ -2,9 +2,9 @@
 
 from flask import Flask, Request, Response
 
-from ..errors import KlatchError, SessionGone
-from ..session import valid_idle
-from ..snapshot import Fields
+from ..client.errors import KlatchError, SessionGone
+from ..session.base import valid_idle
+from ..session.snapshot import Fields
 from ..web.codec import Codec
 from ..web.config import Config, User
 from .remember_cookie import CheckedCookies, CookieSettings, RememberCookie

@@ -15,7 +15,7 @@ from werkzeug.datastructures import ImmutableMultiDict, MultiDict
 from werkzeug.http import parse_cookie, parse_date
 from werkzeug.wrappers import Response
 
-from ..session import valid_idle
+from ..session.base import valid_idle
 
 _FORMAT = re.compile(r"([\w-]{22})\.([1-9][0-9]{0,9})\.(.+)", re.ASCII)
 _EXPIRES = re.compile(r"; *Expires=([^;]+)", re.IGNORECASE)

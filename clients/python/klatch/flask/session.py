@@ -7,10 +7,10 @@ from typing import Any, Self
 from flask import Flask, Request, Response
 from flask.sessions import SessionMixin
 
-from ..errors import KlatchError
-from ..observed import unobserved
-from ..session import valid_idle
-from ..snapshot import Fields
+from ..client.errors import KlatchError
+from ..session.base import valid_idle
+from ..session.observed import unobserved
+from ..session.snapshot import Fields
 from ..web.codec import Codec
 from ..web.config import Config
 from ..web.session import WebSession, origin

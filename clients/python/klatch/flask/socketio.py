@@ -4,9 +4,9 @@ from typing import Any
 
 from flask import Flask, Request
 
-from ..remote import RemoteSession
-from ..sockets import login_of
-from ..watcher import Watch
+from ..client.watcher import Watch
+from ..session.remote import RemoteSession
+from ..session.sockets import login_of
 
 _WATCH = "klatch.watch"  # in the WSGI environment, which all events of a connection share
 

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import Any, Protocol
 
 from ..client import to_json
-from ..codec import SIGNATURE, BaseCodec, is_valid_name
+from ..session.codec import SIGNATURE, BaseCodec, is_valid_name
 
 # An item whose key or value the API would refuse, such as NaN, is stored as {"$item": "the serializer's text"}.
 _ITEM = "$item"

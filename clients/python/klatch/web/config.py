@@ -5,9 +5,9 @@ from typing import Any
 from uuid import UUID
 
 from ..client import Client
-from ..options import Options, application_of, parse_options, settings_of
-from ..process import clients_for
-from ..users import is_user_id, valid_user
+from ..client.options import Options, application_of, parse_options, settings_of
+from ..client.process import clients_for
+from ..session.users import is_user_id, valid_user
 from .memory import MemoryClient
 
 User = str | int | UUID

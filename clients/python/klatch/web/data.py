@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from ..observed import Accesses, ObservedDict, unobserved
+from ..session.observed import Accesses, ObservedDict, unobserved
 
 
 class SessionDict(ObservedDict):

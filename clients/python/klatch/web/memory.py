@@ -8,9 +8,9 @@ from typing import Any
 from urllib.parse import unquote
 
 from ..client import Client, Response, SessionGone, to_json
-from ..cluster import Settings, logger
-from ..remote import id_of
-from ..snapshot import Fields, apply_change
+from ..client.cluster import Settings, logger
+from ..session.remote import id_of
+from ..session.snapshot import Fields, apply_change
 
 
 class MemoryClient(Client):

@@ -9,13 +9,13 @@ from collections.abc import Callable, Mapping
 from http import HTTPStatus
 from typing import Any
 
-from ..errors import KlatchError
-from ..locks import REQUEST
-from ..observed import Accesses, ObservedDict, unobserved, used_objects
-from ..remote import RemoteSession, id_of
-from ..session import MAX_ROUTE_LENGTH, BaseSession, LockedBlock
-from ..snapshot import Fields
-from ..users import UserSession, end_session, list_sessions, revoke
+from ..client.errors import KlatchError
+from ..session.base import MAX_ROUTE_LENGTH, BaseSession, LockedBlock
+from ..session.locks import REQUEST
+from ..session.observed import Accesses, ObservedDict, unobserved, used_objects
+from ..session.remote import RemoteSession, id_of
+from ..session.snapshot import Fields
+from ..session.users import UserSession, end_session, list_sessions, revoke
 from .codec import Codec
 from .config import Config, User
 from .data import SessionDict

@@ -7,8 +7,8 @@ from concurrent.futures import Future
 
 from klatch.cache import Caches, KlatchError
 from klatch.client import Client
-from klatch.cluster import Settings
-from klatch.process import clients_for
+from klatch.client.cluster import Settings
+from klatch.client.process import clients_for
 
 from .. import NODE
 

@@ -24,7 +24,7 @@ from klatch.cache.purges import Entry, Purges
 from klatch.cache.requests import Request
 from klatch.cache.scopes import Scopes
 from klatch.client import Client
-from klatch.cluster import Settings
+from klatch.client.cluster import Settings
 
 from .. import NODE, start_node
 from ..fake_nodes import FakeNode, ok, problem, respond

@@ -22,10 +22,10 @@ from starlette.middleware import sessions as stock
 from klatch.asgi import SessionMiddleware, health, lock, reload, sessions_of
 from klatch.asgi.greenlets import _Runner
 from klatch.client import Client
-from klatch.locks import Lock
-from klatch.remote import RemoteSession
-from klatch.renewals import MAX_RENEWALS
-from klatch.waiting import current_waiter
+from klatch.client.renewals import MAX_RENEWALS
+from klatch.client.waiting import current_waiter
+from klatch.session.locks import Lock
+from klatch.session.remote import RemoteSession
 
 from .. import NODE
 from ..browser import is_locked, recorded_calls

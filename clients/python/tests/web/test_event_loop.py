@@ -11,8 +11,8 @@ from unittest import mock
 import anyio
 
 from klatch.asgi.greenlets import MAX_LAG, _Runner, run_cancelable, run_to_end
-from klatch.connection import time_until
-from klatch.errors import KlatchError
+from klatch.client.connection import time_until
+from klatch.client.errors import KlatchError
 
 from .. import test_client
 from ..fake_nodes import hang, ok, respond
@@ -42,7 +42,9 @@ class CallTests(OnLoop, test_client.CallTests):
 
     def connect(self, *nodes, **options):
         super().connect(*nodes, **options)
-        self.enterContext(mock.patch("klatch.call.current_waiter", lambda: None))  # a backoff moves the test's clock
+        self.enterContext(
+            mock.patch("klatch.client.call.current_waiter", lambda: None)
+        )  # a backoff moves the test's clock
         self.enterContext(mock.patch("klatch.asgi.greenlets.MAX_LAG", 0))  # real lag must not shift that clock
         call = self.klatch.call
         self.klatch.call = lambda *args, **kwargs: self.run_async(run_to_end(lambda: call(*args, **kwargs)))
@@ -52,7 +54,7 @@ class WaitTests(OnLoop, test_client.FakeClusterCase):
     def use_real_time(self):
         self.fake_timeouts.close()
         for module in ("address", "call", "client", "cluster"):
-            self.enterContext(mock.patch(f"klatch.{module}.time", time))
+            self.enterContext(mock.patch(f"klatch.client.{module}.time", time))
 
     def hold_calls(self):
         """Connect to a node that leaves each call to the test. Return an async function that takes the next one."""
@@ -75,12 +77,14 @@ class WaitTests(OnLoop, test_client.FakeClusterCase):
 
         self.use_real_time()
         self.connect(self.node("a", hang), timeout=0.5)
-        self.enterContext(mock.patch("klatch.call.ATTEMPT_TIMEOUT", 2 * MAX_WAIT))  # only the call's timeout can end it
+        self.enterContext(
+            mock.patch("klatch.client.call.ATTEMPT_TIMEOUT", 2 * MAX_WAIT)
+        )  # only the call's timeout can end it
         control = self.run_async(count_ticks(blocking_read()))
         for run in (run_cancelable, run_to_end):
             self.assertGreater(self.run_async(count_ticks(run(self.read))), 10 * control)
 
-    @mock.patch("klatch.pool.MAX_IN_FLIGHT", 1)
+    @mock.patch("klatch.client.pool.MAX_IN_FLIGHT", 1)
     def test_loop_runs_while_a_call_waits_for_a_connection(self):
         async def scenario():
             reads = asyncio.gather(*(run_to_end(self.read) for _ in range(3)))
@@ -95,7 +99,7 @@ class WaitTests(OnLoop, test_client.FakeClusterCase):
         self.use_real_time()
         node = self.node("a", test_client.unavailable, test_client.unavailable, ok)
         self.connect(node, timeout=MAX_WAIT)
-        with mock.patch("klatch.call.time", wraps=time) as clock:
+        with mock.patch("klatch.client.call.time", wraps=time) as clock:
             self.run_async(run_to_end(self.read))
         self.assertEqual((len(node.calls), clock.sleep.call_count), (3, 0))
 
@@ -118,9 +122,11 @@ class WaitTests(OnLoop, test_client.FakeClusterCase):
             await first
             return await queued
 
-        self.enterContext(mock.patch("klatch.pool.MAX_IN_FLIGHT", 1))
+        self.enterContext(mock.patch("klatch.client.pool.MAX_IN_FLIGHT", 1))
         self.enterContext(mock.patch("klatch.asgi.lag.time", self.clock))
-        self.enterContext(mock.patch("klatch.connection.time_until", time_until))  # the exchange's timeout can expire
+        self.enterContext(
+            mock.patch("klatch.client.connection.time_until", time_until)
+        )  # the exchange's timeout can expire
         calls = queue.Queue()
         self.connect(self.node("a", calls.put, ok, calls.put, hang))
         next_call = functools.partial(asyncio.to_thread, calls.get, timeout=MAX_WAIT)
@@ -157,7 +163,7 @@ class WaitTests(OnLoop, test_client.FakeClusterCase):
         self.connect(f"https://seed.test:{node.server_port}", ca=ca)
         self.assertTrue(self.run_async(run_to_end(self.read)).fields() == fields)
 
-    @mock.patch("klatch.pool.MAX_IN_FLIGHT", 1)
+    @mock.patch("klatch.client.pool.MAX_IN_FLIGHT", 1)
     def test_canceled_read_leaves_its_response_to_no_other_call(self):
         async def scenario():
             in_flight, queued = (asyncio.create_task(run_cancelable(self.read)) for _ in range(2))

@@ -4,7 +4,7 @@ import itertools
 import time
 from unittest import TestCase, mock
 
-from klatch.cluster import Cluster
+from klatch.client.cluster import Cluster
 
 from ..browser import recorded_calls
 from ..test_outages import outage

@@ -8,8 +8,8 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from unittest import TestCase, mock
 
-from klatch.errors import KlatchError
-from klatch.remote import RemoteSession
+from klatch.client.errors import KlatchError
+from klatch.session.remote import RemoteSession
 
 from .. import start_node
 from ..browser import crash, is_locked, recorded_calls
@@ -182,7 +182,7 @@ class Rules(SequentialRules):
                 response = browser.visit(*steps)
             self.assertEqual((response.status_code, browser.cookies, thief.data()), (status, {}, {}))
 
-    @mock.patch("klatch.client.WARNING_INTERVAL", 0)
+    @mock.patch("klatch.client.client.WARNING_INTERVAL", 0)
     def test_lost_race_is_logged_once(self):
         self.site = self.Site(timeout=11)  # another client, which has not reached its limit of warnings
         for method in ("GET", "POST"):

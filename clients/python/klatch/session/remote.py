@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from .client import LOCK_WAIT, Client, KlatchError, Response, SessionGone
+from ..client import LOCK_WAIT, Client, KlatchError, Response, SessionGone
 from .locks import LOCK_TTL, REQUEST, Lock, Locks
 
 # Seconds for which a request can count on the nodes to remember that a logout was its own. They remember for a minute.

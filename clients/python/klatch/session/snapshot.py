@@ -5,7 +5,7 @@ import json
 from collections.abc import Callable
 from typing import Any, Self
 
-from .errors import KlatchError
+from ..client.errors import KlatchError
 
 Fields = dict[str, Any]  # a JSON object of the API
 

@@ -6,15 +6,13 @@ import time
 from collections.abc import Mapping
 from typing import Any
 
-from .call import Call, Operation, to_json
+from .call import Call, Operation
 from .cluster import Cluster, Settings, logger
 from .connection import Response
-from .errors import KlatchError, SessionGone
+from .errors import KlatchError
 from .renewals import Renewals
 from .tracing import trace_headers
 from .watcher import Watcher
-
-__all__ = ["Client", "KlatchError", "Response", "SessionGone", "to_json"]
 
 # Seconds for which a call waits for a session's lock. If the process that holds the lock has died, the lock expires
 # after five seconds, so the call still gets it.

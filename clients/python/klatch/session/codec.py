@@ -9,7 +9,7 @@ import hashlib
 from collections.abc import Iterable
 from typing import Any
 
-from .client import to_json
+from ..client import to_json
 
 # This attribute ties a session to the application's secret key, such as SECRET_KEY. As in the frameworks' own stores,
 # changing that key ends all sessions, and one application cannot use the sessions of another.

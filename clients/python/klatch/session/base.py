@@ -14,9 +14,9 @@ from collections.abc import Callable, Iterator
 from http import HTTPStatus
 from typing import Any
 
+from ..client.errors import KlatchError, SessionGone
 from .block import Block
 from .codec import SIGNATURE, BaseCodec
-from .errors import KlatchError, SessionGone
 from .locks import REQUEST
 from .observed import Accesses, ObservedDict, unobserved, used_objects
 from .remote import RemoteSession, secret_of

@@ -5,8 +5,8 @@ import contextlib
 from collections.abc import Awaitable, Callable, MutableMapping
 from typing import Any
 
+from ..client.watcher import Login, Watch
 from .remote import RemoteSession, id_of
-from .watcher import Login, Watch
 
 Message = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[Message]]

@@ -6,7 +6,7 @@ from collections.abc import Collection
 from concurrent import futures
 from typing import Any
 
-from .errors import KlatchError
+from ..client.errors import KlatchError
 
 # Seconds for which a locked block waits for another block of the same request. It is longer than that other block can
 # wait for the session's lock.

@@ -7,7 +7,7 @@ import threading
 import time
 from typing import Any
 
-from .client import Client, KlatchError
+from ..client import Client, KlatchError
 from .turns import Turns
 
 LOCK_TTL = "5s"

@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from http import HTTPStatus
 from typing import NamedTuple
 
-from .client import Client, KlatchError
+from ..client import Client, KlatchError
 from .remote import RemoteSession
 from .snapshot import Fields
 

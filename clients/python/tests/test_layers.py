@@ -1,0 +1,49 @@
+"""What each package of klatch may import."""
+
+import ast
+import sys
+import unittest
+from importlib.util import resolve_name
+from pathlib import Path
+
+import klatch
+
+ROOT = Path(klatch.__file__).parent
+
+FLASK = {"flask", "flask_login", "itsdangerous", "werkzeug"}
+
+# Besides these, a package may import itself and the standard library.
+ALLOWED = {
+    "client": {"httptools", "opentelemetry"},
+    "session": {"klatch.client"},
+    "cache": {"klatch.client", "cachetools", "klatch.asgi"},
+    "web": {"klatch.client", "klatch.session"},
+    "asgi": {"klatch.client", "klatch.session", "klatch.web", "anyio", "greenlet", "starlette"},
+    "django": {"klatch.client", "klatch.session", "klatch.cache", "asgiref", "django"},
+    "flask": {"klatch.client", "klatch.session", "klatch.cache", "klatch.web", *FLASK},
+}
+
+
+def imports_of(path):
+    """Yield the full name of everything that a file imports, also inside its functions."""
+    package = ".".join(path.relative_to(ROOT.parent).parent.parts)
+    for node in ast.walk(ast.parse(path.read_bytes())):
+        if isinstance(node, ast.Import):
+            yield from (alias.name for alias in node.names)
+        elif isinstance(node, ast.ImportFrom):
+            module = resolve_name("." * node.level + (node.module or ""), package)
+            yield from (f"{module}.{alias.name}" for alias in node.names)
+
+
+class LayersTest(unittest.TestCase):
+    def test_every_module_is_in_a_layer(self):
+        found = {path.relative_to(ROOT).parts[0] for path in ROOT.rglob("*.py")}
+        self.assertEqual(found, {*ALLOWED, "__init__.py"})
+
+    def test_a_package_imports_only_the_layers_below_it(self):
+        for package, allowed in ALLOWED.items():
+            prefixes = tuple(f"{name}." for name in (f"klatch.{package}", *allowed, *sys.stdlib_module_names))
+            imports = [(path.name, name) for path in (ROOT / package).rglob("*.py") for name in imports_of(path)]
+            with self.subTest(package):
+                self.assertTrue(imports)
+                self.assertEqual([(file, name) for file, name in imports if not f"{name}.".startswith(prefixes)], [])
