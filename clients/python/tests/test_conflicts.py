@@ -4,7 +4,6 @@ import contextlib
 import itertools
 import pickle
 import secrets
-from unittest import mock
 
 from asgiref.sync import async_to_sync
 from django.contrib import messages
@@ -13,8 +12,6 @@ from django.http import StreamingHttpResponse
 from django.middleware.csrf import get_token
 from django.test import RequestFactory, SimpleTestCase, modify_settings, override_settings
 
-from klatch.client.address import Address
-from klatch.client.connection import Response
 from klatch.django import KlatchError, SessionMiddleware, SessionStore
 
 from . import NODE, start_node
@@ -342,15 +339,3 @@ class OtherStoreTests(SimpleTestCase):
         session["count"] += 1
         session.save()
         self.assertEqual(browser.read(), {"count": 11, "a": 1})
-
-
-class OldNodeTests(SimpleTestCase):
-    def test_error_says_to_upgrade(self):
-        session = SessionStore(Browser(a=1).key)
-        session["a"] = 2
-        for detail in ('json: unknown field "snapshot"', 'Field "snapshot" belongs to a save or a rotation: a new…'):
-            problem = {"type": "urn:klatch:error:bad-request", "detail": detail}
-            response = mock.Mock(Response, status=400, fields=problem.copy)
-            with mock.patch.object(Address, "send", return_value=response), recorded_calls() as calls:
-                self.assertRaisesMessage(KlatchError, "upgrade the nodes first", session.save)
-            self.assertEqual(len(calls), 1)

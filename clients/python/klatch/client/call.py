@@ -26,7 +26,7 @@ to_json = json.JSONEncoder(separators=(",", ":"), allow_nan=False).encode
 _WAITING_ROUTE = re.compile(r"POST /v1/sessions?/(?:[^/]+/)?(lock|save|rotate)(?:$|\?)")
 # The routes that list or end sessions by user or by ID. They would report success in a cluster that lacks the sessions.
 _REVOKING_ROUTES = ("GET /v1/users/", "DELETE /v1/users/", "DELETE /v1/sessions/")
-_CACHE_ROUTES = "POST /v1/application-caches/"
+_CHECK_ROUTE = "POST /v1/application-caches/check"
 
 _random = random.SystemRandom()  # the shared generator would disturb an application that has seeded it
 
@@ -172,10 +172,8 @@ class Call:
             if not self._fails_fast(address):
                 self._back_off()
             # A check serves all requests that wait for it, so waiting for the rate limit costs less than giving up.
-            if problem.status == 429 and self._operation.route == f"{_CACHE_ROUTES}check":
+            if problem.status == 429 and self._operation.route == _CHECK_ROUTE:
                 self._tried.remove(address)
-        elif problem.status == 404 and self._operation.route.startswith(_CACHE_ROUTES):
-            self._cause = f"{address}: the caches need nodes of 0.3.0 or later"  # another node may be newer
         else:
             raise problem.error()
         return None

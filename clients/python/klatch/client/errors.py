@@ -7,10 +7,6 @@ from .connection import Response
 
 _PREFIX = "urn:klatch:error:"
 
-# The error texts by which a node that is too old for this client is recognized. A node of 0.1.x refuses the field
-# "snapshot" in a save, and one of 0.2.x refuses it in the call that creates a session.
-_OLD_NODE_DETAILS = ('unknown field "snapshot"', '"snapshot" belongs to a save or a rotation')
-
 
 class KlatchError(Exception):
     """A failed call to klatch.
@@ -87,7 +83,5 @@ class Problem(NamedTuple):
         """
         if self.code in ("session-gone", "session-corrupt"):
             return SessionGone(self.code, self.detail, 409, self.replaced, self.warning, self.outcome)
-        if self.status == 400 and any(detail in self.detail for detail in _OLD_NODE_DETAILS):
-            return KlatchError(self.code, "this client needs klatch 0.3.0 or later: upgrade the nodes first", 500)
         status = {409: 409, 423: 503, 429: 503, 503: 503}.get(self.status, 500)
         return KlatchError(self.code, self.detail, status, warning=self.warning, outcome=self.outcome)

@@ -355,22 +355,19 @@ class CacheTests(Base):
             self.assertEqual(caches.create("test").get("k", give(1)), 1)
         self.assertEqual(client.health()["retries"], 0)
 
-    def test_old_or_foreign_server_turns_the_caches_off(self):
-        for step, want in {problem(404, "not-found"): "0.3.0 or later", ok: "malformed"}.items():
-            node = FakeNode("old", [step], None)
+    def test_foreign_server_turns_the_caches_off(self):
+        for step, want in {problem(404, "not-found"): "not-found", ok: "malformed"}.items():
+            node = FakeNode("foreign", [step], None)
             self.addCleanup(node.shutdown)
             with self.assertLogs("klatch", "WARNING") as logs:
                 self.assertEqual(Process(self.id(), url=str(node)).cache.get("k", give(1)), 1)
             self.assertIn(want, "".join(logs.output))
 
-    def test_check_waits_for_the_rate_limit_and_skips_an_old_node(self):
-        checked = respond(200, {"source": "new", "epoch": 0, "reset": True})
-        old, new = (FakeNode(name, [], None) for name in ("old", "new"))
-        old.script = [problem(404, "not-found")]
-        new.script = [problem(429, "rate-limited"), checked, ok]
-        for node in (old, new):
-            self.addCleanup(node.shutdown)
-        caches = Caches(self.id(), "secret", nodes=[str(old), str(new)], discovery=False)
+    def test_check_waits_for_the_rate_limit(self):
+        checked = respond(200, {"source": "node", "epoch": 0, "reset": True})
+        node = FakeNode("node", [problem(429, "rate-limited"), checked, ok], None)
+        self.addCleanup(node.shutdown)
+        caches = Caches(self.id(), "secret", nodes=[str(node)], discovery=False)
         self.addCleanup(caches._get_client().cluster.close)
         with Request():
             cache = caches.create("test")
