@@ -129,7 +129,8 @@ class Cache:
     def get(self, key: K, load: Callable[[K], V]) -> V:
         """Return a key's value. On a miss, one caller in the cluster runs load(key), and the others wait for it.
 
-        If load raises an exception, nothing is cached. If klatch is unavailable, get runs load, and keeps nothing.
+        If load raises an exception, nothing is cached, and this process's callers that share that load get the
+        exception too. If klatch is unavailable, get runs load, and keeps nothing.
         """
         return run(self._get(key, load))
 

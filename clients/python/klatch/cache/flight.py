@@ -2,6 +2,7 @@
 
 import time
 from concurrent.futures import Future
+from types import TracebackType
 
 from .checks import Check
 from .purges import Entry
@@ -25,7 +26,7 @@ class Flight:
         self.scopes = scopes  # of the cache and of the key
         self.since = since  # the first check of the request that has started the flight
         self.entry: Entry | None = None  # set when the flight has succeeded
-        self.failed = False  # whether the load has raised an exception
+        self.failure: tuple[Exception, TracebackType | None] | None = None  # set when the load has failed
         self._term = min(2 * previous._term, MAX_TERM) if previous and previous.time_left() <= 0 else FIRST_TERM
         self._began = time.monotonic()
         self._waiters: list[tuple[int, Future[None]]] = []

@@ -78,7 +78,6 @@ class Table:
         since = request.checks(self.application)[0]
         found = self.hits(request, names, check)
         first_round = True
-        may_join = True
         while len(found) < len(names):
             own: list[Flight] = []
             joined: list[tuple[Flight, Future[None]]] = []
@@ -88,7 +87,7 @@ class Table:
                         if name in found:
                             continue
                         flight = self._flights.get(name)
-                        if may_join and flight and self._is_worth_joining(flight, check, since, first_round):
+                        if flight and self._is_worth_joining(flight, check, since, first_round):
                             joined.append((flight, flight.join(since)))
                         else:
                             own.append(Flight(name, self.scopes_of(name), since, flight))
@@ -105,8 +104,9 @@ class Table:
                 yield Wait(woken, max(flight.time_left(), 0))
                 if result := self._result_of(flight, check):
                     found[flight.name] = result
-                elif flight.failed:
-                    may_join = False  # or the waiters would run their loads, which may all fail, one after another
+                elif flight.failure and flight.satisfies(check):
+                    error, traceback = flight.failure
+                    raise error.with_traceback(traceback)  # or the traceback would grow with each waiter
             found |= self.hits(request, [name for name in names if name not in found], check)
             first_round = False
         return found
@@ -283,13 +283,13 @@ class Table:
                 expires = time.monotonic() + min(ttl, MAX_TTL)
                 entry = Entry(encode(value), flight.scopes + tags, since.purges, since.epoch, expires)
                 found[flight.name] = Found(value, entry)
-        except Exception:
+        except Exception as error:
             for flight in flights:
-                flight.failed = True
+                flight.failure = (error, error.__traceback__)
                 self._end(flight)
             yield from self._fill(since, releases)
             raise
-        except BaseException:  # a canceled caller must not wait for a call
+        except BaseException:  # a canceled caller must not wait for a call, and its waiters try again
             run_in_background(self._fill(since, releases))
             raise
         for flight in flights:

@@ -35,6 +35,10 @@ def each(value):
     return lambda keys: dict.fromkeys(keys, value)
 
 
+def waiters_of(process, key):
+    return len(process.cache._table()._flights[key]._waiters)
+
+
 class Renamed:
     """A class that a test removes, as a release may."""
 
@@ -220,6 +224,22 @@ class CacheTests(Base):
         self.assertEqual([read.result() for read in waiting], ["value", "value"])
         self.assertLessEqual(b.calls["get"], 2, "the waiter has sat out the lease")
         self.assertRaises(TypeError, a.cache.get, "unpicklable", give(threading.Lock()))
+
+    def test_waiters_get_the_error_of_a_failed_load(self):
+        a, _ = self.two()
+        self.enterContext(mock.patch.object(flight, "FIRST_TERM", 60))
+        self.enterContext(mock.patch.object(checks, "COVER_TIME", 60))
+        slow = SlowLoad(OSError("no database"))
+        self.addCleanup(slow.finish.set)
+        with Request():  # so that all reads have the same check
+            reads = [spawn(contextvars.copy_context().run, a.cache.get, "k", slow)]
+            self.assertTrue(slow.begun.wait(30))
+            reads += [spawn(contextvars.copy_context().run, a.cache.get, "k", never) for _ in range(5)]
+            reads.append(spawn(contextvars.copy_context().run, a.cache.get_many, ["other", "k"], each("value")))
+            until(lambda: waiters_of(a, "k") == 6)
+            slow.finish.set()
+            self.assertEqual([read.exception(30) for read in reads], [slow.value] * 7)
+            self.assertEqual([a.cache.get("k", give("new")), a.cache.get("other", never)], ["new", "value"])
 
     def test_hung_load_is_taken_over_in_its_own_process_and_in_another(self):
         a, b = self.two()
@@ -488,6 +508,8 @@ class AsyncLoad:
         self.begun.set()
         await asyncio.sleep(0.01)
         await self.finish.wait()
+        if isinstance(self.value, Exception):
+            raise self.value
         return self.value
 
 
@@ -539,6 +561,50 @@ class AsyncTests(Base, IsolatedAsyncioTestCase):
             slow.finish.set()
             self.assertEqual(await asyncio.gather(first, *reads), ["old", *["new"] * 10])
             self.assertEqual(load.count, 1)
+
+    @mock.patch.object(flight, "FIRST_TERM", 60)
+    async def test_requests_that_began_after_a_failing_load_share_one_more_load_and_its_error(self):
+        for outage in (False, True):
+            a, _ = self.two(str(outage))
+            if outage:
+                a.fail("check")
+            slow, first = await self.abegin(a.cache, "k", OSError("first"))
+            load = AsyncLoad(OSError("second"))
+            reads = []
+            for count in range(1, 11):  # one at a time, so that each read has another check
+                reads.append(asyncio.create_task(a.cache.aget("k", load)))
+                while waiters_of(a, "k") < count:
+                    await asyncio.sleep(0.001)
+            slow.finish.set()
+            errors = await asyncio.gather(first, *reads, return_exceptions=True)
+            self.assertEqual(errors, [slow.value, *[load.value] * 10])
+            self.assertEqual(load.count, 1)
+
+    @mock.patch.object(flight, "FIRST_TERM", 60)
+    @mock.patch.object(checks, "COVER_TIME", 60)
+    async def test_timeout_of_one_caller_is_not_the_error_of_another(self):
+        for late in ("loader", "waiter"):
+            a, _ = self.two(late)
+            a.fail("get")  # so that no lease delays the second load
+            loads = {"loader": AsyncLoad("first", held=True), "waiter": AsyncLoad("second")}
+            timeouts = {name: asyncio.timeout(None) for name in loads}
+
+            async def read(cache, load, timeout):
+                async with timeout:
+                    return await cache.aget("k", load)
+
+            with Request():
+                reads = {"loader": asyncio.create_task(read(a.cache, loads["loader"], timeouts["loader"]))}
+                await loads["loader"].begun.wait()
+                reads["waiter"] = asyncio.create_task(read(a.cache, loads["waiter"], timeouts["waiter"]))
+                while not waiters_of(a, "k"):
+                    await asyncio.sleep(0.001)
+                timeouts[late].reschedule(0)
+                with self.assertRaises(TimeoutError):
+                    await reads.pop(late)
+                loads["loader"].finish.set()
+                [(other, task)] = reads.items()
+                self.assertEqual(await task, loads[other].value)
 
     async def test_cancellation_of_a_check_or_a_load_spares_the_requests_that_wait_for_it(self):
         a, _ = self.two()
