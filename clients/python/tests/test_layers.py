@@ -14,11 +14,11 @@ FLASK = {"flask", "flask_login", "itsdangerous", "werkzeug"}
 
 # Besides these, a package may import itself and the standard library.
 ALLOWED = {
-    "client": {"httptools", "opentelemetry"},
+    "client": {"anyio", "greenlet", "httptools", "opentelemetry"},
     "session": {"klatch.client"},
-    "cache": {"klatch.client", "cachetools", "klatch.asgi"},
+    "cache": {"klatch.client", "cachetools"},
     "web": {"klatch.client", "klatch.session"},
-    "asgi": {"klatch.client", "klatch.session", "klatch.web", "anyio", "greenlet", "starlette"},
+    "asgi": {"klatch.client", "klatch.session", "klatch.web", "anyio", "starlette"},
     "django": {"klatch.client", "klatch.session", "klatch.cache", "asgiref", "django"},
     "flask": {"klatch.client", "klatch.session", "klatch.cache", "klatch.web", *FLASK},
 }

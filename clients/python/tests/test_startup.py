@@ -9,6 +9,8 @@ from django.core.exceptions import ImproperlyConfigured
 
 from klatch.django import SessionMiddleware
 
+from . import NODE
+
 # It prints what the import has replaced in any module or class that was loaded before, or changed in the process.
 IMPORT = """
 import http.client, logging, os, random, signal, socket, ssl, sys, threading, warnings
@@ -44,6 +46,15 @@ class StartupTests(TestCase):
             self.assertRaisesRegex(ImproperlyConfigured, "has no SessionBase._session_cache"),
         ):
             SessionMiddleware(lambda request: None)
+
+    def test_synchronous_cache_needs_no_dependency_of_the_extra_asgi(self):
+        code = (
+            "import sys; sys.modules.update(greenlet=None, anyio=None, starlette=None);"
+            "import klatch.cache, klatch.django, klatch.flask;"
+            f"cache = klatch.cache.Caches('startup', 'secret', nodes=[{NODE!r}]).create('test');"
+            "cache.invalidate(7); print(cache.get(7, str))"
+        )
+        self.assertEqual(subprocess.check_output([sys.executable, "-c", code], text=True), "7\n")
 
     def test_each_adapter_imports_only_its_framework(self):
         for adapter, framework in {"django": "django", "flask": "flask", "asgi": "starlette"}.items():

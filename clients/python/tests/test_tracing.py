@@ -7,9 +7,9 @@ from unittest import mock
 
 from opentelemetry import baggage, context, trace
 
-from klatch.asgi.greenlets import run_to_end
-from klatch.cache.steps import Send
+from klatch.cache.application import Application
 from klatch.client import tracing
+from klatch.client.greenlets import run_cancelable, run_to_end
 
 from .fake_nodes import ok
 from .test_client import FakeClusterCase, unavailable
@@ -58,7 +58,7 @@ class TracingTests(FakeClusterCase):
         async def request(number):
             with in_span(number):
                 await run_to_end(lambda: self.klatch.call(f"GET /{number}", "secret", {}))
-                await Send(self.klatch, "shop", str(number), {}).arun()
+                await run_cancelable(lambda: Application("shop", self.klatch).send(str(number), {}))
 
         async def requests():
             await asyncio.gather(*[request(number) for number in range(1, 10)])

@@ -8,10 +8,10 @@ from typing import Any
 from starlette.requests import HTTPConnection
 from starlette.websockets import WebSocket
 
+from ..client.greenlets import run_cancelable, run_to_end
 from ..session.block import Block
 from ..session.users import UserSession
 from ..web.config import User
-from .greenlets import run_cancelable, run_to_end
 from .session import SCOPE_KEY, RequestBlock, RequestSession
 
 

@@ -16,12 +16,12 @@ from starlette.status import WS_1013_TRY_AGAIN_LATER
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from ..client.errors import KlatchError
+from ..client.greenlets import run_cancelable
 from ..client.options import parse_paths
 from ..session.sockets import WatchedSocket
 from ..web.codec import Codec
 from ..web.config import Config, UserSetting
 from ..web.session import error_headers
-from .greenlets import run_cancelable
 from .session import DEFAULT_MAX_AGE, SCOPE_KEY, RequestSession, Shared, Workers
 
 _REPLACED = (

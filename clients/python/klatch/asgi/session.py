@@ -11,13 +11,13 @@ from starlette.types import Scope
 
 from ..client import LOCK_WAIT
 from ..client.errors import KlatchError
+from ..client.greenlets import run_to_end
 from ..session.base import valid_idle
 from ..session.snapshot import Fields
 from ..web.codec import Codec
 from ..web.config import Config
 from ..web.data import SessionDict
 from ..web.session import WebBlock, WebSession, origin
-from .greenlets import run_to_end
 
 SCOPE_KEY = "klatch.session"
 DEFAULT_MAX_AGE = 14 * 24 * 60 * 60

@@ -6,7 +6,8 @@ docs/reference/clients.md#caches specifies them. The modules, from the top:
 - table.py serves the values that are still valid, and loads the others. puts.py adds Django's get and set.
 - checks.py asks a node what has been invalidated, and purges.py remembers the responses. owners.py fetches and shares
   values. invalidations.py sends invalidations, and retries those that have failed.
-- steps.py does all the waiting, in a thread or on an event loop. The modules above only decide what to do next.
+
+All of them are synchronous. The async methods of api.py run them on the event loop, with client/greenlets.py.
 """
 
 from ..client.errors import KlatchError

@@ -6,6 +6,7 @@ from __future__ import annotations
 import functools
 import inspect
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from types import ModuleType
 from typing import Any, TypeVar
 
 from ..client import Client
@@ -15,8 +16,7 @@ from .application import Application
 from .memory import MemoryClient
 from .requests import Request
 from .scopes import Key, Name, Scopes, check_name, name_of
-from .steps import Load, Steps, arun, run
-from .table import Loaded, Table
+from .table import Found, Loaded, Table
 
 K = TypeVar("K", bound=Key)
 V = TypeVar("V")
@@ -132,43 +132,59 @@ class Cache:
         If load raises an exception, nothing is cached, and this process's callers that share that load get the
         exception too. If klatch is unavailable, get runs load, and keeps nothing.
         """
-        return run(self._get(key, load))
+
+        def load_one(_: list[Name]) -> list[Loaded]:
+            return [self._loaded(key, load(key))]
+
+        name = name_of(key)
+        return self._table().read(Request.of_caller(), [name], load_one)[name].value
 
     def get_many(self, keys: Iterable[K], load: Callable[[list[K]], Mapping[K, V]]) -> dict[K, V | None]:
         """Like get, for many keys. load gets the missing keys, and returns a dict. A key that it omits has None."""
-        return run(self._get_many(keys, load))
+        names = _names_of(keys)
+        found = self._read_many(names, load)
+        return {key: found[name].value for key, name in names.items()}
 
     def invalidate(self, *keys: Key) -> None:
         """Remove values on all servers. Call it after the change of the data has been committed.
 
         If it raises KlatchError, this process uses none of the old values, and retries in the background.
         """
-        run(self._invalidate_keys(keys))
+        self._table().invalidate([self._scopes.of_key(name_of(key)) for key in keys])
 
     def invalidate_tag(self, *tags: Key) -> None:
         """Like invalidate, for all values that have one of the tags."""
-        run(self._table().invalidate(self._scopes.of_tags(tags)))
+        self._table().invalidate(self._scopes.of_tags(tags))
 
     def invalidate_all(self) -> None:
         """Like invalidate, for all values of this cache."""
-        run(self._table().invalidate([self._scopes.all]))
+        self._table().invalidate([self._scopes.all])
 
     async def aget(self, key: K, load: Callable[[K], Awaitable[V]]) -> V:
-        return await arun(self._get(key, load))
+        if found := self._table().hit_without_call(Request.of_caller(), name_of(key)):  # spares a hit the greenlet
+            return found.value
+        return await _on_loop(self.get, key, _awaiting(load))
 
     async def aget_many(
         self, keys: Iterable[K], load: Callable[[list[K]], Awaitable[Mapping[K, V]]]
     ) -> dict[K, V | None]:
-        return await arun(self._get_many(keys, load))
+        names = _names_of(keys)
+        table = self._table()
+        request = Request.of_caller()
+        check = request.covering_check(table.application)
+        found = table.hits(request, names.values(), check) if check else {}
+        if missing := {key: name for key, name in names.items() if name not in found}:
+            found |= await _on_loop(self._read_many, missing, _awaiting(load))
+        return {key: found[name].value for key, name in names.items()}
 
     async def ainvalidate(self, *keys: Key) -> None:
-        await arun(self._invalidate_keys(keys))
+        await _on_loop(self.invalidate, *keys)
 
     async def ainvalidate_tag(self, *tags: Key) -> None:
-        await arun(self._table().invalidate(self._scopes.of_tags(tags)))
+        await _on_loop(self.invalidate_tag, *tags)
 
     async def ainvalidate_all(self) -> None:
-        await arun(self._table().invalidate([self._scopes.all]))
+        await _on_loop(self.invalidate_all)
 
     def cached(self, function: F) -> F:
         """Decorate a function, async or not, so that it becomes this cache's load.
@@ -181,17 +197,17 @@ class Cache:
         self._decorated = function
         signature = inspect.signature(function)
 
-        def steps(args: tuple[Any, ...], kwargs: dict[str, Any]) -> Steps[Any]:
+        def key_of(args: tuple[Any, ...], kwargs: dict[str, Any]) -> Key:
             bound = signature.bind(*args, **kwargs)
             bound.apply_defaults()
             arguments = tuple(bound.arguments.values())
-            return self._get(arguments[0] if len(arguments) == 1 else arguments, lambda _: function(*args, **kwargs))
+            return arguments[0] if len(arguments) == 1 else arguments
 
         def wrapper(*args: Any, **kwargs: Any) -> Any:
-            return run(steps(args, kwargs))
+            return self.get(key_of(args, kwargs), lambda _: function(*args, **kwargs))
 
         async def async_wrapper(*args: Any, **kwargs: Any) -> Any:
-            return await arun(steps(args, kwargs))
+            return await self.aget(key_of(args, kwargs), lambda _: function(*args, **kwargs))
 
         return functools.wraps(function)(async_wrapper if inspect.iscoroutinefunction(function) else wrapper)
 
@@ -204,32 +220,40 @@ class Cache:
             )
         return self._tables[application]
 
-    def _get(self, key: Key, load: Callable[[Any], Any]) -> Steps[Any]:
-        def load_one(_: list[Name]) -> Steps[list[Loaded]]:
-            return [self._loaded(key, (yield Load(load, key)))]
-
-        name = name_of(key)
-        found = yield from self._table().read(Request.of_caller(), [name], load_one)
-        return found[name].value
-
-    def _get_many(self, keys: Iterable[Key], load: Callable[[Any], Any]) -> Steps[dict[Any, Any]]:
-        if isinstance(keys, str):
-            raise TypeError("get_many needs a list of keys, and not one string")
-        names = {key: name_of(key) for key in keys}
+    def _read_many(self, names: Mapping[Key, Name], load: Callable[[Any], Any]) -> dict[Name, Found]:
         key_of = {name: key for key, name in names.items()}
 
-        def load_many(missing: list[Name]) -> Steps[list[Loaded]]:
-            result = yield Load(load, [key_of[name] for name in missing])
+        def load_many(missing: list[Name]) -> list[Loaded]:
+            result = load([key_of[name] for name in missing])
             if not isinstance(result, Mapping):
                 raise TypeError("the load function of get_many must return a dict from keys to values")
             values = {name_of(key): value for key, value in result.items()}
             return [self._loaded(key_of[name], values.get(name)) for name in missing]
 
-        found = yield from self._table().read(Request.of_caller(), key_of, load_many)
-        return {key: found[name].value for key, name in names.items()}
+        return self._table().read(Request.of_caller(), key_of, load_many)
 
     def _loaded(self, key: Key, value: Any) -> Loaded:
         return Loaded(value, self._scopes.of_tags(self._tags(value, key)) if self._tags else (), self._ttl)
 
-    def _invalidate_keys(self, keys: Iterable[Key]) -> Steps[None]:
-        return self._table().invalidate([self._scopes.of_key(name_of(key)) for key in keys])
+
+def _names_of(keys: Iterable[K]) -> dict[K, Name]:
+    if isinstance(keys, str):
+        raise TypeError("get_many needs a list of keys, and not one string")
+    return {key: name_of(key) for key in keys}
+
+
+@functools.cache
+def _greenlets() -> ModuleType:
+    from ..client import greenlets  # only the extra "asgi" installs its dependencies
+
+    return greenlets
+
+
+def _on_loop(function: Callable[..., V], *args: Any) -> Awaitable[V]:
+    """Run synchronous code without blocking the event loop. A cancellation raises GreenletExit where the code waits."""
+    return _greenlets().run_cancelable(functools.partial(function, *args))
+
+
+def _awaiting(load: Callable[[Any], Awaitable[V]]) -> Callable[[Any], V]:
+    """Return the form of an async load function that code under _on_loop can call."""
+    return functools.partial(_greenlets().await_in_task, load)

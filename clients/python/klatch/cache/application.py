@@ -8,7 +8,9 @@ from .checks import Checks
 from .invalidations import Invalidations
 from .owners import Owners
 from .purges import Entry
-from .steps import Send
+
+# Seconds that are added to each attempt of an invalidation, since the node waits three for an unreachable peer.
+SETTLE_TIME = 2.0
 
 
 class Application:
@@ -17,18 +19,19 @@ class Application:
     def __init__(self, name: str, client: Client) -> None:
         self._name = name
         self._client = client
-        # It guards the state of all the application's caches. It is reentrant, because the garbage collector may close
-        # an abandoned operation, and run its cleanup, in a thread that holds the lock.
+        # It guards the state of all the application's caches.
         self.lock = threading.RLock()
         self.checks = Checks(self.send, self.lock)
         self.owners = Owners(self.send, self.lock)
         self.invalidations = Invalidations(self.send, self.lock, self.checks.expire)
 
-    def send(self, operation: str, body: dict[str, Any]) -> Send:
-        """Return the step that makes a call."""
+    def send(self, operation: str, body: dict[str, Any]) -> dict[str, Any]:
+        """Make a call, and return the response's JSON object."""
         if operation != "invalidate":  # its scopes say it all
             body = body | {"application": self._name}
-        return Send(self._client, self._name, operation, body)
+        route = f"POST /v1/application-caches/{operation}"
+        options = {"slack": SETTLE_TIME} if operation in ("invalidate", "put") else {"optional": True}
+        return self._client.call(route, self._name, {}, body, write=False, **options).fields()
 
     def is_valid(self, entry: Entry) -> bool:
         """Report whether an entry has survived all invalidations that this process knows of."""

@@ -5,15 +5,16 @@ import math
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable
 from concurrent.futures import Future
 from typing import Any
 
 from ..client import RECOVERY_TIME
 from ..client.cluster import logger
 from ..client.errors import KlatchError
+from ..client.waiting import current_waiter
+from .owners import Send
 from .purges import Purges
-from .steps import Send, Steps, Wait, run_in_background
+from .waiting import run_in_background, wait_for
 
 # All in seconds.
 COVER_TIME = 3.0  # for how long a request may rely on one check
@@ -41,7 +42,7 @@ class Checks:
     for its end. One of them then sends the next check, which they all share.
     """
 
-    def __init__(self, send: Callable[[str, dict[str, Any]], Send], lock: threading.RLock) -> None:
+    def __init__(self, send: Send, lock: threading.RLock) -> None:
         self.purges: Purges | None = None  # None before the first response
         self.hits: Counter[str] = Counter()  # since the last report, by the name of the cache
         self.serial = 0  # of the latest check
@@ -50,7 +51,8 @@ class Checks:
         self._lock = lock  # also guards purges and hits
         self._expired = 0  # checks up to this serial number cover no request any more
         self._last = Check(0, -math.inf)  # the latest one that has ended
-        self._in_flight: Wait | None = None  # the step that waits for the check in flight
+        self._in_flight: Future[None] | None = None  # done at the end of the check in flight
+        self._sender = 0  # the thread that has sent that check
         self._last_failure = math.inf  # infinite again once the recovery has been logged
         self._next_report = 0.0
 
@@ -63,7 +65,7 @@ class Checks:
         with self._lock:
             self._expired = self.serial
 
-    def next(self, began: int) -> Steps[Check]:
+    def next(self, began: int) -> Check:
         """Return a check for a request that began when the serial number was at most began."""
         arrived = self.serial
         while True:
@@ -73,13 +75,16 @@ class Checks:
                 if self.failing:
                     break
                 in_flight = self._in_flight
+                # A coroutine may call the synchronous get, while another task on its loop is in aget. That task cannot
+                # go on until get returns.
+                blocks_sender = self._sender == threading.get_ident() and not current_waiter()
             if not in_flight:
-                yield from self._make()
-            elif not (yield in_flight):
+                self._make()
+            elif blocks_sender or not wait_for(in_flight, STUCK_AFTER):
                 self._release(in_flight)
         # In an outage, requests run their loads at once. The checks go on without them, until one succeeds.
         if not self._in_flight and time.monotonic() - self._last.sent_at >= OUTAGE_INTERVAL:
-            run_in_background(self._make())
+            run_in_background(self._make)
         return self._begin()
 
     def _begin(self) -> Check:
@@ -87,18 +92,19 @@ class Checks:
             self.serial += 1
             return Check(self.serial, time.monotonic())
 
-    def _make(self) -> Steps[None]:
+    def _make(self) -> None:
         """Make a check, unless one is in flight."""
-        own = Wait(Future(), STUCK_AFTER, threading.get_ident())
+        own: Future[None] = Future()
         try:
             with self._lock:
                 if self._in_flight:
                     return
                 self._in_flight = own
+                self._sender = threading.get_ident()
                 check = self._begin()
                 body = self._body()
             try:
-                response = yield self._send("check", body)
+                response = self._send("check", body)
                 problem = "" if self._is_valid(response) else "the response to a check is malformed"
             except KlatchError as error:
                 problem = str(error)
@@ -123,11 +129,11 @@ class Checks:
             self._last_failure = math.inf
             logger.info("klatch: the caches work again")
 
-    def _release(self, in_flight: Wait) -> None:
+    def _release(self, in_flight: Future[None]) -> None:
         with self._lock:
             if self._in_flight is in_flight:
                 self._in_flight = None
-                in_flight.future.set_result(None)
+                in_flight.set_result(None)
 
     def _body(self) -> dict[str, Any]:
         body: dict[str, Any] = {"source": self.purges.source, "epoch": self.purges.epoch} if self.purges else {}

@@ -4,11 +4,11 @@ import atexit
 import itertools
 import threading
 from collections.abc import Callable, Sequence
-from typing import Any
 
 from ..client.cluster import logger
 from ..client.errors import KlatchError
-from .steps import Send, Steps, run_in_background, sleep
+from .owners import Send
+from .waiting import run_in_background, sleep
 
 MAX_SCOPES = 1_024  # in one call
 MAX_FAILED = 16_384  # beyond this many failed invalidations, the next one is widened to its whole cache
@@ -18,9 +18,7 @@ RETRY_INTERVAL = 1.0
 class Invalidations:
     """The invalidations of all caches of an application. on_change is called whenever one has ended."""
 
-    def __init__(
-        self, send: Callable[[str, dict[str, Any]], Send], lock: threading.RLock, on_change: Callable[[], None]
-    ) -> None:
+    def __init__(self, send: Send, lock: threading.RLock, on_change: Callable[[], None]) -> None:
         self._send = send
         self._lock = lock
         self._on_change = on_change
@@ -31,10 +29,10 @@ class Invalidations:
         """Report whether the invalidation of one of the scopes has failed, and no retry has succeeded yet."""
         return bool(self._failed) and any(scope in self._failed for scope in scopes)
 
-    def invalidate(self, scopes: Sequence[str], whole_cache: str) -> Steps[None]:
+    def invalidate(self, scopes: Sequence[str], whole_cache: str) -> None:
         """Invalidate scopes of the cache whose own scope is whole_cache. Raise KlatchError if that fails."""
         try:
-            yield from self._call(scopes)
+            self._call(scopes)
         except BaseException:  # also a cancellation, since the data has changed all the same
             self.retry(scopes, whole_cache)
             raise
@@ -49,21 +47,21 @@ class Invalidations:
                 return
             self._retrying = True
             atexit.register(self._warn_of_loss)
-        if not run_in_background(self._retry_all()):
+        if not run_in_background(self._retry_all):
             self._retrying = False
 
     def _warn_of_loss(self) -> None:
         text = "klatch: %d failed invalidations may be lost, so other servers may keep the old values"
         logger.warning(text, len(self._failed))
 
-    def _call(self, scopes: Sequence[str]) -> Steps[None]:
+    def _call(self, scopes: Sequence[str]) -> None:
         try:
             for start in range(0, len(scopes), MAX_SCOPES):
-                yield self._send("invalidate", {"scopes": scopes[start : start + MAX_SCOPES]})
+                self._send("invalidate", {"scopes": scopes[start : start + MAX_SCOPES]})
         finally:
             self._on_change()
 
-    def _retry_all(self) -> Steps[None]:
+    def _retry_all(self) -> None:
         while True:
             with self._lock:
                 batch = dict(itertools.islice(self._failed.items(), MAX_SCOPES))
@@ -72,11 +70,11 @@ class Invalidations:
                     atexit.unregister(self._warn_of_loss)
                     return
             try:
-                yield from self._call(list(batch))
+                self._call(list(batch))
             except KlatchError as error:  # the callers have had the first error, and the client logs an outage
                 if error.code == "forked":
                     return  # under gevent, a forked child inherits this loop, but the parent does the retries
-                yield sleep(RETRY_INTERVAL)
+                sleep(RETRY_INTERVAL)
                 continue
             with self._lock:
                 for scope, failure in batch.items():

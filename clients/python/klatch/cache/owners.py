@@ -9,9 +9,10 @@ from concurrent.futures import Future
 from typing import Any
 
 from ..client.errors import KlatchError
-from .steps import Send, Steps, Wait
+from .waiting import wait_for
 
 Fields = dict[str, Any]
+Send = Callable[[str, Fields], Fields]  # Application.send
 
 # The node's limits.
 MAX_KEYS = 100
@@ -31,13 +32,13 @@ class Owners:
     A header has the fields that all calls about one cache share; see Table.header.
     """
 
-    def __init__(self, send: Callable[[str, Fields], Send], lock: threading.RLock) -> None:
+    def __init__(self, send: Send, lock: threading.RLock) -> None:
         self._send = send
         self._lock = lock
         self._turns: dict[Future[None], None] = {}  # one for each call, in order; the first MAX_CALLS may run
         self._waiting: set[object] = set()  # one element for each get that waits at its owner
 
-    def get(self, header: Fields, keys: Sequence[str], wait: bool) -> Steps[list[Fields]]:
+    def get(self, header: Fields, keys: Sequence[str], wait: bool) -> list[Fields]:
         """Return an item for each key's scope, whose status is "hit", "load" or "pending".
 
         With wait, the node may wait for up to a second for another process's load.
@@ -46,36 +47,36 @@ class Owners:
         while len(items) < len(keys):
             body = header | {"keys": keys[len(items) : len(items) + MAX_KEYS]}
             if wait and len(keys) <= MAX_KEYS and len(self._waiting) < MAX_WAITING:
-                response = yield from self._get_and_wait(body)
+                response = self._get_and_wait(body)
             else:
-                response = yield from self._call_in_turn("get", body)
+                response = self._call_in_turn("get", body)
             if len(response.get("items", ())) != len(body["keys"]):
                 break
             items += response["items"]
         return items + [{"status": "load"}] * (len(keys) - len(items))
 
-    def fill(self, header: Fields, items: Iterable[Fields]) -> Steps[None]:
+    def fill(self, header: Fields, items: Iterable[Fields]) -> None:
         """Report the results of loads."""
         for batch in batches_of(items):
-            yield from self._call_in_turn("fill", header | {"items": batch})
+            self._call_in_turn("fill", header | {"items": batch})
 
-    def _get_and_wait(self, body: Fields) -> Steps[Fields]:
+    def _get_and_wait(self, body: Fields) -> Fields:
         place = object()
         try:
             self._waiting.add(place)
-            return (yield from self._call("get", body | {"wait": True}))
+            return self._call("get", body | {"wait": True})
         finally:
             self._waiting.discard(place)
 
-    def _call_in_turn(self, operation: str, body: Fields) -> Steps[Fields]:
+    def _call_in_turn(self, operation: str, body: Fields) -> Fields:
         turn: Future[None] = Future()
         try:
             with self._lock:
                 self._turns[turn] = None
                 must_wait = len(self._turns) > MAX_CALLS
-            if must_wait and not (yield Wait(turn, QUEUE_TIMEOUT)):
+            if must_wait and not wait_for(turn, QUEUE_TIMEOUT):
                 return {}
-            return (yield from self._call(operation, body))
+            return self._call(operation, body)
         finally:
             with self._lock:
                 self._turns.pop(turn, None)
@@ -83,9 +84,9 @@ class Owners:
                 if following and not following.done():
                     following.set_result(None)
 
-    def _call(self, operation: str, body: Fields) -> Steps[Fields]:
+    def _call(self, operation: str, body: Fields) -> Fields:
         try:
-            return (yield self._send(operation, body))
+            return self._send(operation, body)
         except KlatchError:
             return {}  # the client has logged an outage
 

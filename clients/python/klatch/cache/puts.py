@@ -12,7 +12,6 @@ from .owners import batches_of
 from .purges import Entry
 from .requests import Request
 from .scopes import Name
-from .steps import Steps
 from .table import MAX_TTL, Found, Table
 
 MAX_MISSES = 10_000  # the put that follows a forgotten miss costs an invalidation
@@ -54,22 +53,21 @@ class Ledger:
 
     def hit(self, request: Request, name: Name) -> Found | None:
         """Return a key's value if look_up would find it without a call."""
-        check = request.covering_check(self.table.application)
-        found = self.table.hit(request, name, check) if check else None
+        found = self.table.hit_without_call(request, name)
         if found:
             self.forget_misses([name])
         return found
 
-    def look_up(self, request: Request, names: Collection[Name], record: bool = True) -> Steps[dict[Name, Found]]:
+    def look_up(self, request: Request, names: Collection[Name], record: bool = True) -> dict[Name, Found]:
         """Return the values that this process or the owners have. Take no lease, and wait for no load.
 
         With record, the next put of a missing key counts as following a miss.
         """
-        check = yield from request.check(self.table.application)
+        check = request.check(self.table.application)
         found = self.table.hits(request, names, check)
         unreadable: set[Name] = set()
         if len(found) < len(names) and check.purges:
-            shared, unreadable = yield from self.table.peek([name for name in names if name not in found])
+            shared, unreadable = self.table.peek([name for name in names if name not in found])
             found |= shared
         if record and (self._misses or len(found) < len(names)):
             with self.table.application.lock:
@@ -98,7 +96,7 @@ class Ledger:
 
     def prepare(
         self, request: Request, name: Name, data: bytes, tags: tuple[str, ...], ttl: float, is_load: bool = False
-    ) -> Steps[Put]:
+    ) -> Put:
         """Return the put of a pickle. is_load says that it follows a miss, even if that was a miss of another key."""
         application = self.table.application
         with application.lock:
@@ -110,12 +108,12 @@ class Ledger:
         request = miss.request if miss else request
         checks = request.checks(application)
         if index >= len(checks):
-            yield from request.check(application)
+            request.check(application)
         since = checks[min(index, len(checks) - 1)]
         entry = Entry(data, scopes, since.purges, since.epoch, time.monotonic() + min(ttl, MAX_TTL))
         return Put(name, entry, since, miss, is_fill=bool(miss) and self._in_request)
 
-    def put(self, request: Request, puts: Sequence[Put]) -> Steps[None]:
+    def put(self, request: Request, puts: Sequence[Put]) -> None:
         """Send puts. If that fails, retry them as invalidations, and raise KlatchError unless all follow misses."""
         groups: dict[tuple[int, bool], list[Put]] = {}
         for put in puts:
@@ -130,7 +128,7 @@ class Ledger:
                 groups.setdefault((put.since.serial, put.is_fill), []).append(put)
         try:
             for group in groups.values():
-                yield from self._send(group)
+                self._send(group)
         except BaseException as error:
             self._retry(puts)
             if not isinstance(error, KlatchError) or not all(put.miss for put in puts):
@@ -138,19 +136,19 @@ class Ledger:
         finally:
             self._note_written(request, [put.key for put in puts])
 
-    def invalidate(self, request: Request, scopes: Sequence[str]) -> Steps[None]:
+    def invalidate(self, request: Request, scopes: Sequence[str]) -> None:
         try:
-            yield from self.table.invalidate(scopes)
+            self.table.invalidate(scopes)
         finally:
             self._note_written(request, scopes)
 
-    def _send(self, puts: list[Put]) -> Steps[None]:
+    def _send(self, puts: list[Put]) -> None:
         """Send puts that have the same since and is_fill, and keep the values that the owners accept."""
         application = self.table.application
         by_key = {put.key: put for put in puts}
         for batch in batches_of(self.table.item_of(put.name, put.entry) for put in by_key.values()):
             header, purges = self.table.header(puts[0].since)
-            response = yield application.send("put", header | {"items": batch, "afterMiss": puts[0].is_fill})
+            response = application.send("put", header | {"items": batch, "afterMiss": puts[0].is_fill})
             epochs = [result.get("epoch") for result in response.get("items", ())]
             if "since" not in header or epochs != [header["since"]] * len(batch):  # a key may have been invalidated
                 application.checks.expire()

@@ -12,7 +12,6 @@ from .application import Application
 from .checks import Check
 from .purges import Entry
 from .scopes import Name
-from .steps import Steps
 
 AFTERMATH = 60.0  # seconds for which a request's first check counts in the work that outlives the request
 
@@ -55,12 +54,12 @@ class Request:
         checks = self._checks.get(application)
         return checks[-1] if checks and not self.ended and application.checks.covers(checks[-1]) else None
 
-    def check(self, application: Application) -> Steps[Check]:
+    def check(self, application: Application) -> Check:
         """Return a check that covers the request, and make one if necessary."""
         if check := self.covering_check(application):
             return check
         began = self._began.setdefault(application, application.checks.serial)
-        check = yield from application.checks.next(began)
+        check = application.checks.next(began)
         self.checks(application).append(check)
         return check
 

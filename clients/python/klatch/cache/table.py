@@ -17,7 +17,7 @@ from .owners import Fields, item_of
 from .purges import Entry, Purges
 from .requests import Request
 from .scopes import Name, Scopes
-from .steps import Steps, Wait, run_in_background, sleep
+from .waiting import run_in_background, sleep, wait_for
 
 MAX_TTL = 28 * 86_400  # seconds; the nodes forget invalidations soon after that
 POLL_INTERVAL = 0.1  # the least time between two gets that find all of their keys pending
@@ -36,7 +36,7 @@ class Loaded(NamedTuple):
     ttl: float
 
 
-Loader = Callable[[list[Name]], Steps[list[Loaded]]]  # returns a result for each key, in order
+Loader = Callable[[list[Name]], list[Loaded]]  # returns a result for each key, in order
 
 
 def decode(entry: Entry) -> Found | None:
@@ -72,9 +72,9 @@ class Table:
         self._entries: LRUCache[Name, tuple[Entry, int]] = LRUCache(max_bytes, lambda sized: sized[1])
         self._flights: dict[Name, Flight] = {}  # the latest of each key that has one
 
-    def read(self, request: Request, names: Collection[Name], load: Loader) -> Steps[dict[Name, Found]]:
+    def read(self, request: Request, names: Collection[Name], load: Loader) -> dict[Name, Found]:
         """Return the value of each key: from this process, from another request's load, from the owner, or loaded."""
-        check = yield from request.check(self.application)
+        check = request.check(self.application)
         since = request.checks(self.application)[0]
         found = self.hits(request, names, check)
         first_round = True
@@ -93,7 +93,7 @@ class Table:
                             own.append(Flight(name, self.scopes_of(name), since, flight))
                             self._flights[name] = own[-1]
                 # The request's own flights come first, or two requests could wait for each other.
-                found |= yield from self._fly(own, check, since, load)
+                found |= self._fly(own, check, since, load)
             finally:
                 for flight in own:
                     self._end(flight)
@@ -101,7 +101,7 @@ class Table:
                 if check.purges and not self.application.is_valid(flight.entry):
                     self.keep_for(request, check, flight.name, flight.entry)
             for flight, woken in joined:
-                yield Wait(woken, max(flight.time_left(), 0))
+                wait_for(woken, max(flight.time_left(), 0))
                 if result := self._result_of(flight, check):
                     found[flight.name] = result
                 elif flight.failure and flight.satisfies(check):
@@ -111,13 +111,13 @@ class Table:
             first_round = False
         return found
 
-    def peek(self, names: list[Name]) -> Steps[tuple[dict[Name, Found], set[Name]]]:
+    def peek(self, names: list[Name]) -> tuple[dict[Name, Found], set[Name]]:
         """Return the owners' values, and the keys whose values do not decode. Take no lease, and wait for no load."""
         found = {}
         unreadable = set()
         while names:
             header, purges = self.header(None)
-            items = yield from self.application.owners.get(header, [self.scopes.of_key(name) for name in names], False)
+            items = self.application.owners.get(header, [self.scopes.of_key(name) for name in names], False)
             hits = {name: item for name, item in zip(names, items, strict=True) if item["status"] == "hit"}
             for name, item in hits.items():
                 result = self._open(name, item, purges)
@@ -129,8 +129,8 @@ class Table:
             names = [name for name, item in zip(names, items, strict=True) if hits and item["status"] == "pending"]
         return found, unreadable
 
-    def invalidate(self, scopes: Sequence[str]) -> Steps[None]:
-        return self.application.invalidations.invalidate(scopes, self.scopes.all)
+    def invalidate(self, scopes: Sequence[str]) -> None:
+        self.application.invalidations.invalidate(scopes, self.scopes.all)
 
     def retry(self, scopes: Sequence[str]) -> None:
         """Invalidate scopes in the background."""
@@ -154,6 +154,11 @@ class Table:
             return None
         entry = self._kept(name) or self._unkept(request, name, check)
         return decode(entry) if entry else None
+
+    def hit_without_call(self, request: Request, name: Name) -> Found | None:
+        """Like hit, if the request has a check that it may go on using."""
+        check = request.covering_check(self.application)
+        return self.hit(request, name, check) if check else None
 
     def keep(self, name: Name, entry: Entry) -> bool:
         """Keep an entry if it is valid, and report whether it is."""
@@ -242,17 +247,17 @@ class Table:
             return decode(entry)
         return None
 
-    def _fly(self, flights: list[Flight], check: Check, since: Check, load: Loader) -> Steps[dict[Name, Found]]:
+    def _fly(self, flights: list[Flight], check: Check, since: Check, load: Loader) -> dict[Name, Found]:
         """End each of the flights, with the owner's value or with a load."""
         if not check.purges:
-            return (yield from self._load(flights, since, load))
+            return self._load(flights, since, load)
         found = {}
         # A first get of several keys must not wait for one of them, while other processes wait for the rest.
         wait = len(flights) == 1
         while flights:
             began = time.monotonic()
             header, purges = self.header(since)
-            items = yield from self.application.owners.get(header, [flight.scopes[1] for flight in flights], wait)
+            items = self.application.owners.get(header, [flight.scopes[1] for flight in flights], wait)
             pending = []
             missing = []
             for flight, item in zip(flights, items, strict=True):
@@ -264,21 +269,21 @@ class Table:
                     pending.append(flight)
                 else:
                     missing.append(flight)
-            found |= yield from self._load(missing, since, load)
+            found |= self._load(missing, since, load)
             if wait and len(pending) == len(flights):
-                yield sleep(max(began + POLL_INTERVAL - time.monotonic(), 0))
+                sleep(max(began + POLL_INTERVAL - time.monotonic(), 0))
             flights = pending
             wait = True
         return found
 
-    def _load(self, flights: list[Flight], since: Check, load: Loader) -> Steps[dict[Name, Found]]:
+    def _load(self, flights: list[Flight], since: Check, load: Loader) -> dict[Name, Found]:
         """Run the load function, end the flights, and report the results to the owners."""
         if not flights:
             return {}
         found = {}
         releases = ({"key": flight.scopes[1]} for flight in flights)  # a fill without a value ends its lease
         try:
-            results = yield from load([flight.name for flight in flights])
+            results = load([flight.name for flight in flights])
             for flight, (value, tags, ttl) in zip(flights, results, strict=True):
                 expires = time.monotonic() + min(ttl, MAX_TTL)
                 entry = Entry(encode(value), flight.scopes + tags, since.purges, since.epoch, expires)
@@ -287,20 +292,20 @@ class Table:
             for flight in flights:
                 flight.failure = (error, error.__traceback__)
                 self._end(flight)
-            yield from self._fill(since, releases)
+            self._fill(since, releases)
             raise
         except BaseException:  # a canceled caller must not wait for a call, and its waiters try again
-            run_in_background(self._fill(since, releases))
+            run_in_background(self._fill, since, releases)
             raise
         for flight in flights:
             self._end(flight, found[flight.name].entry)
-        yield from self._fill(since, (self.item_of(flight.name, flight.entry) for flight in flights))
+        self._fill(since, (self.item_of(flight.name, flight.entry) for flight in flights))
         return found
 
-    def _fill(self, since: Check, items: Iterable[Fields]) -> Steps[None]:
+    def _fill(self, since: Check, items: Iterable[Fields]) -> None:
         header, _ = self.header(since)
         if "since" in header:
-            yield from self.application.owners.fill(header, items)
+            self.application.owners.fill(header, items)
 
     def _end(self, flight: Flight, entry: Entry | None = None) -> None:
         """End a flight, with its result if it has one. Ending it again does no harm."""

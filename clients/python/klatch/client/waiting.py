@@ -1,7 +1,7 @@
 """How a call waits without blocking an event loop.
 
 The client is synchronous, and a call waits in three places: for its socket, for a connection from the pool, and before
-a retry. Normally the call blocks its thread there. But klatch.asgi runs calls on the event loop's own thread, which
+a retry. Normally the call blocks its thread there. But greenlets.py runs calls on the event loop's own thread, which
 must not block. So each of those places calls current_waiter(), and if that returns a Waiter, waits through it.
 """
 

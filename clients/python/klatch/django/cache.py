@@ -21,7 +21,6 @@ from ..cache import requests
 from ..cache.api import DEFAULT_MAX_BYTES, BaseCaches, Cache, connect
 from ..cache.puts import Ledger
 from ..cache.scopes import Key, Name, name_of
-from ..cache.steps import Load, Steps, run
 from ..cache.table import Found, Loaded, Table, decode, encode
 from .conf import current_site, get_client, get_options
 from .transactions import Write, journal, send
@@ -180,9 +179,9 @@ class _Access:
 
     def look_up(self, names: Collection[Name], record: bool = True) -> dict[Name, Found]:
         if not self._has_writes:
-            return run(self._ledger.look_up(self._request, names, record))
+            return self._ledger.look_up(self._request, names, record)
         untouched = [name for name in names if not journal.touches(self._table.scopes_of(name))]
-        shared = run(self._ledger.look_up(self._request, untouched, record)) if untouched else {}
+        shared = self._ledger.look_up(self._request, untouched, record) if untouched else {}
         found = {name: result for name, result in shared.items() if not journal.touches(result.entry.scopes)}
         for name in names:
             put = journal.put_of(self._table.scopes.of_key(name))
@@ -191,13 +190,13 @@ class _Access:
         return found
 
     def get_or_load(self, name: Name, load: Callable[[], Any], tags: tuple[str, ...], ttl: float) -> Any:
-        def load_one(_: list[Name]) -> Steps[list[Loaded]]:
-            return [Loaded((yield Load(lambda _: load(), None)), tags, ttl)]
+        def load_one(_: list[Name]) -> list[Loaded]:
+            return [Loaded(load(), tags, ttl)]
 
         is_private = self._has_writes and (journal.has_changes or journal.touches(self._table.scopes_of(name)))
         if ttl > 0 and not is_private:
             self._ledger.forget_misses([name])
-            return run(self._table.read(self._request, [name], load_one))[name].value
+            return self._table.read(self._request, [name], load_one)[name].value
         # The load may read the transaction's uncommitted rows, so nobody else gets its result before the commit.
         if found := self.look_up([name]):
             return found[name].value
@@ -222,9 +221,7 @@ class _Access:
         if ttl <= 0:
             self.invalidate_keys(pickles)
             return
-        puts = [
-            run(self._ledger.prepare(self._request, name, data, tags, ttl, is_load)) for name, data in pickles.items()
-        ]
+        puts = [self._ledger.prepare(self._request, name, data, tags, ttl, is_load) for name, data in pickles.items()]
         self._write(Write(self._ledger, self._request, puts=puts))
 
     def copy(self, source: Name, target: Name, ttl: float) -> bool:

@@ -22,7 +22,6 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ..cache.puts import Ledger, Put
 from ..cache.requests import Request
-from ..cache.steps import run
 from ..cache.table import Table
 from ..client.cluster import logger
 from ..client.errors import KlatchError
@@ -52,9 +51,9 @@ def send(writes: Sequence[Write]) -> None:
     for ledger, request in {write.ledger: write.request for write in writes}.items():
         own = [write for write in writes if write.ledger is ledger]
         if scopes := [scope for write in own for scope in write.invalidated]:
-            run(ledger.invalidate(request, scopes))
+            ledger.invalidate(request, scopes)
         if puts := [put for write in own for put in write.puts]:
-            run(ledger.put(request, puts))
+            ledger.put(request, puts)
 
 
 class Journal(threading.local):
@@ -126,7 +125,7 @@ class Journal(threading.local):
         for table, scopes in abandoned.items():
             if scopes:
                 with contextlib.suppress(KlatchError):  # it is retried, and the client has logged the outage
-                    run(table.invalidate(scopes))
+                    table.invalidate(scopes)
         return bool(self._writes)
 
     def touches(self, scopes: Sequence[str]) -> bool:

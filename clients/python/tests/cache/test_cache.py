@@ -9,6 +9,7 @@ import pickle
 import socket
 import threading
 import time
+import traceback
 import warnings
 from pathlib import Path
 from unittest import IsolatedAsyncioTestCase, TestCase, mock
@@ -530,6 +531,27 @@ class AsyncTests(Base, IsolatedAsyncioTestCase):
         self.assertEqual(set(await asyncio.gather(first, *reads)), {"value"})
         self.assertEqual((slow.count, b.calls["get"]), (1, 1))
         self.assertLessEqual(b.calls["check"], 2)
+
+    async def test_load_runs_in_its_callers_task_and_may_read_other_keys(self):
+        a, _ = self.two()
+        variable = contextvars.ContextVar("variable")
+        task = asyncio.current_task()
+
+        async def load(key):
+            self.assertIs(asyncio.current_task(), task)
+            variable.set(key)
+            return a.cache.get("sync", str) + await a.cache.aget("async", AsyncLoad("+async"))
+
+        self.assertEqual((await a.cache.aget("k", load), variable.get()), ("sync+async", "k"))
+
+    async def test_error_of_a_load_keeps_its_traceback(self):
+        a, _ = self.two()
+        try:
+            await a.cache.aget("k", AsyncLoad(OSError()))
+        except OSError as error:
+            self.assertEqual(traceback.extract_tb(error.__traceback__)[-1].line, "raise self.value")
+        else:
+            self.fail("the error is lost")
 
     async def test_each_invalidation_and_the_decorator(self):
         a, b = self.two(tags=give(["tag"]))

@@ -20,8 +20,8 @@ from starlette.exceptions import HTTPException
 from starlette.middleware import sessions as stock
 
 from klatch.asgi import SessionMiddleware, health, lock, reload, sessions_of
-from klatch.asgi.greenlets import _Runner
 from klatch.client import Client
+from klatch.client.greenlets import _Runner
 from klatch.client.renewals import MAX_RENEWALS
 from klatch.client.waiting import current_waiter
 from klatch.session.locks import Lock

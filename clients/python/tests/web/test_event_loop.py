@@ -10,9 +10,9 @@ from unittest import mock
 
 import anyio
 
-from klatch.asgi.greenlets import MAX_LAG, _Runner, run_cancelable, run_to_end
 from klatch.client.connection import time_until
 from klatch.client.errors import KlatchError
+from klatch.client.greenlets import MAX_LAG, _Runner, run_cancelable, run_to_end
 
 from .. import test_client
 from ..fake_nodes import hang, ok, respond
@@ -45,7 +45,7 @@ class CallTests(OnLoop, test_client.CallTests):
         self.enterContext(
             mock.patch("klatch.client.call.current_waiter", lambda: None)
         )  # a backoff moves the test's clock
-        self.enterContext(mock.patch("klatch.asgi.greenlets.MAX_LAG", 0))  # real lag must not shift that clock
+        self.enterContext(mock.patch("klatch.client.greenlets.MAX_LAG", 0))  # real lag must not shift that clock
         call = self.klatch.call
         self.klatch.call = lambda *args, **kwargs: self.run_async(run_to_end(lambda: call(*args, **kwargs)))
 
@@ -123,7 +123,7 @@ class WaitTests(OnLoop, test_client.FakeClusterCase):
             return await queued
 
         self.enterContext(mock.patch("klatch.client.pool.MAX_IN_FLIGHT", 1))
-        self.enterContext(mock.patch("klatch.asgi.lag.time", self.clock))
+        self.enterContext(mock.patch("klatch.client.lag.time", self.clock))
         self.enterContext(
             mock.patch("klatch.client.connection.time_until", time_until)
         )  # the exchange's timeout can expire

@@ -3,6 +3,8 @@
 Each call gets a greenlet, which is a stack that can be suspended. Where the call would block, its greenlet switches
 back to the request's task, and the task awaits the socket or the timer in its place. So a call needs no thread, even
 while it waits for a lock. Only dials, DNS lookups, probes and the renewals of locks run in background threads.
+
+Only the extra "asgi" installs this module's dependencies, so code that also serves Django or Flask imports it late.
 """
 
 import asyncio
@@ -11,14 +13,14 @@ import contextvars
 import selectors
 import socket
 import threading
-from collections.abc import Callable
-from typing import Generic, TypeVar
+from collections.abc import Awaitable, Callable
+from typing import Any, Generic, TypeVar
 
 import anyio
 from greenlet import greenlet
 
-from ..client.waiting import set_current_waiter
 from .lag import LagMeter
+from .waiting import current_waiter, set_current_waiter
 
 T = TypeVar("T")
 
@@ -27,10 +29,10 @@ MAX_LAG = 30.0
 
 
 async def run_cancelable(function: Callable[[], T]) -> T:
-    """Run a function that only reads. A cancellation ends it at once, and closes the connection that it is using."""
+    """Run a function that takes no lock. A cancellation ends it at once, and closes the connection that it is using."""
     with _Runner(function) as runner:
         while runner.advance():
-            await runner.wakeup
+            await runner.awaited
         return runner.result
 
 
@@ -47,7 +49,7 @@ async def run_to_end(function: Callable[[], T]) -> T:
         try:
             while runner.advance():
                 try:
-                    await runner.wakeup
+                    await runner.awaited
                 except asyncio.CancelledError as error:
                     cancellation = error
         except Exception as error:
@@ -59,13 +61,19 @@ async def run_to_end(function: Callable[[], T]) -> T:
     return runner.result
 
 
+def await_in_task(function: Callable[[Any], Awaitable[T]], argument: Any) -> T:
+    """Return the result of an async function to code under run_cancelable. The function runs in the caller's task."""
+    return current_waiter().await_in_task(function, argument)
+
+
 class _Runner(Generic[T]):
     """Runs one function in a greenlet. As a waiting.Waiter, it suspends the greenlet wherever a call would block.
 
-    The request's task calls advance(), awaits the future in wakeup, and repeats that until the function has returned.
+    The request's task calls advance(), awaits what is in awaited, and repeats that until the function has returned.
     """
 
-    wakeup: asyncio.Future[None] | None = None  # done when the suspended function should go on
+    awaited: Awaitable[None]  # done when the suspended function should go on
+    wakeup: asyncio.Future[None] | None = None  # of the latest wait
     result: T
 
     def __init__(self, function: Callable[[], T]) -> None:
@@ -92,6 +100,10 @@ class _Runner(Generic[T]):
         return not self._greenlet.dead
 
     def wake(self) -> None:
+        waker = current_waiter()
+        if waker and waker is not self and waker._loop is self._loop:
+            self._end_wait()  # spares a system call for each of the requests that have waited for one check
+            return
         with contextlib.suppress(RuntimeError):  # raised if the event loop has been closed meanwhile
             self._loop.call_soon_threadsafe(self._end_wait)
 
@@ -124,12 +136,41 @@ class _Runner(Generic[T]):
     def wait(self, timeout: float) -> None:
         self.wakeup = self._loop.create_future()
         timer = self._loop.call_later(timeout, self._end_wait)
+        try:
+            self._suspend(self.wakeup)
+        finally:
+            timer.cancel()
+
+    def await_in_task(self, function: Callable[[Any], Awaitable[Any]], argument: Any) -> Any:
+        result = failure = None
+
+        async def call() -> None:
+            nonlocal result, failure
+            try:
+                result = await function(argument)
+            except Exception as error:
+                failure = error
+
+        # If the garbage collector closed an abandoned task, it would switch to this greenlet from an arbitrary place.
+        self._task = asyncio.current_task()
+        self._meter.remove_user()  # no call is in flight, so the lag of a slow load must not use up MAX_LAG
+        try:
+            self._suspend(call())
+        finally:
+            self._task = None
+            self._meter.add_user()
+            self._lag_before = self._meter.total()
+        if failure is not None:
+            raise failure
+        return result
+
+    def _suspend(self, awaited: Awaitable[None]) -> None:
+        self.awaited = awaited
         set_current_waiter(None)
         try:
             self._greenlet.parent.switch()
         finally:
             set_current_waiter(self)
-            timer.cancel()
 
     def wait_for_socket(self, sock: socket.socket, event: int, timeout: float) -> None:
         loop = self._loop
