@@ -17,7 +17,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any, Generic, TypeVar
 
 import anyio
-from greenlet import greenlet
+from greenlet import getcurrent, greenlet
 
 from .lag import LagMeter
 from .waiting import current_waiter, set_current_waiter
@@ -26,6 +26,7 @@ T = TypeVar("T")
 
 # The most seconds by which a blocked event loop extends a function's timeouts. Calls to a hung node must still end.
 MAX_LAG = 30.0
+MAX_SPARE = 256  # the most idle greenlets of a thread
 
 
 async def run_cancelable(function: Callable[[], T]) -> T:
@@ -66,6 +67,29 @@ def await_in_task(function: Callable[[Any], Awaitable[T]], argument: Any) -> T:
     return current_waiter().await_in_task(function, argument)
 
 
+class _Spare(threading.local):
+    """Greenlets that wait for their next function. Starting one takes ten times as long as reusing it."""
+
+    def __init__(self) -> None:
+        self.greenlets: list[greenlet] = []
+
+    def take(self) -> greenlet:
+        if not self.greenlets:
+            self.greenlets.append(greenlet(_serve))
+            self.greenlets[-1].switch()
+        self.greenlets[-1].parent = getcurrent()
+        return self.greenlets.pop()
+
+
+def _serve() -> None:
+    """Call each function that the parent passes to switch()."""
+    while True:
+        getcurrent().parent.switch()()
+
+
+_spare = _Spare()
+
+
 class _Runner(Generic[T]):
     """Runs one function in a greenlet. As a waiting.Waiter, it suspends the greenlet wherever a call would block.
 
@@ -79,7 +103,8 @@ class _Runner(Generic[T]):
     def __init__(self, function: Callable[[], T]) -> None:
         self._function = function
         self._loop = asyncio.get_running_loop()
-        self._greenlet = greenlet(self._run)
+        self._greenlet = _spare.take()
+        self._has_ended = False
         self._greenlet.gr_context = contextvars.copy_context()
         self._meter = LagMeter.of(self._loop)
         self._lag_before = self._meter.total()
@@ -91,13 +116,16 @@ class _Runner(Generic[T]):
     def __exit__(self, *_: object) -> None:
         """If the function is still suspended, raise GreenletExit in it, so that it frees its pooled connection."""
         self._meter.remove_user()
-        while self._greenlet:
+        while self._greenlet and not self._has_ended:
             self._greenlet.throw()
+        if self._greenlet and len(_spare.greenlets) < MAX_SPARE:  # an exception ends the greenlet
+            self._greenlet.gr_context = None
+            _spare.greenlets.append(self._greenlet)
 
     def advance(self) -> bool:
         """Run the function until it waits or returns, and report whether it waits. Raise what it raises."""
-        self._greenlet.switch()
-        return not self._greenlet.dead
+        self._greenlet.switch(self._run)
+        return not self._has_ended
 
     def wake(self) -> None:
         waker = current_waiter()
@@ -128,6 +156,7 @@ class _Runner(Generic[T]):
         try:
             self.result = self._function()
         finally:
+            self._has_ended = True
             set_current_waiter(None)
 
     def lag(self) -> float:

@@ -1,14 +1,19 @@
 """Calls that run on the event loop, in greenlets."""
 
 import asyncio
+import contextvars
 import functools
+import gc
 import os
 import queue
 import threading
 import time
+import unittest
+import weakref
 from unittest import mock
 
 import anyio
+from greenlet import getcurrent
 
 from klatch.client.connection import time_until
 from klatch.client.errors import KlatchError
@@ -211,3 +216,23 @@ class WindowsCallTests(CallTests):
 
 class WindowsWaitTests(WaitTests):
     new_loop = WindowsLoop
+
+
+class ReuseTests(unittest.IsolatedAsyncioTestCase):
+    async def test_reused_greenlet_keeps_nothing_of_its_last_function(self):
+        variable = contextvars.ContextVar("variable", default=None)
+
+        def first():
+            variable.set(threading.Event())
+            return getcurrent(), variable.get()
+
+        used, value = await run_cancelable(first)
+        value = weakref.ref(value)
+        gc.collect()
+        self.assertIsNone(value())
+        self.assertEqual(await run_cancelable(lambda: (getcurrent(), variable.get())), (used, None))
+
+    async def test_function_runs_after_another_has_failed(self):
+        with self.assertRaises(ZeroDivisionError):
+            await run_cancelable(lambda: 1 / 0)
+        self.assertEqual(await run_cancelable(lambda: 1), 1)
