@@ -62,7 +62,7 @@ type Notice struct {
 // not know that the ID has changed. Like a [Lease], it is immutable.
 type Repeat struct {
 	Shown  []string // the attributes that later requests with the old ID still see: its CSRF tokens
-	Issued Version  // the first version of the login's session
+	Issued Version  // the first version of the successor, or 0 if the guest's values are in another session
 }
 
 // RememberMe is a record's part in a "remember me" login. Like a [Lease], it is immutable.

@@ -276,6 +276,9 @@ func TestLoginConcurrent(t *testing.T) {
 					request.AddCookie(&http.Cookie{Name: "klatch", Value: n.cookie(id)})
 					handler(i%len(n.all)).ServeHTTP(resp, request)
 					cookies := resp.Result().Cookies()
+					if resp.Code == http.StatusOK && len(cookies) == 0 { // a later login has already taken its place
+						return
+					}
 					if resp.Code != http.StatusOK || len(cookies) != 1 {
 						t.Errorf("got status %d and cookies %v, want 200 and one cookie", resp.Code, cookies)
 						return
@@ -288,7 +291,7 @@ func TestLoginConcurrent(t *testing.T) {
 			var carts int32
 			for _, id := range ids {
 				got, err := n.all[0].Load(t.Context(), id, sessiondb.LoadOptions{})
-				if errors.Is(err, ErrReplaced) { // a later login has taken its place
+				if id == "" || errors.Is(err, ErrReplaced) { // a later login has taken its place
 					continue
 				}
 				if err != nil || got.User() != "ann" {

@@ -77,6 +77,29 @@ const (
 	supersedes                   // it continues from the guest's session, and ends that of the first login
 )
 
+// after returns the Repeat of an alias that the login's session next takes over. old may be nil.
+func (how repetition) after(old *proto.Repeat, next *proto.Session) *proto.Repeat {
+	switch {
+	case old == nil:
+		return nil
+	case how == separate:
+		return &proto.Repeat{Shown: old.Shown}
+	}
+	return &proto.Repeat{Shown: old.Shown, Issued: next.Changed}
+}
+
+// skipSuperseded shortens a chain that leads from an outdated copy of an alias, through a session that a repeated login
+// has ended, to that login's session. The result is what the current alias would give.
+func (c chain) skipSuperseded() chain {
+	if len(c) != 3 || c[0].Value.End.Repeat == nil {
+		return c
+	}
+	if first := c[1].Value; first.isTombstone() && first.Parent == c[2].Value.Parent {
+		return chain{c[0], c[2]}
+	}
+	return c
+}
+
 // repetitionOf returns an error for an early login that would copy a guest's values, but cannot undo the first login.
 func (r rules) repetitionOf(old chain, t *transition) (repetition, error) {
 	// A retry finds the session of its own first attempt.
@@ -92,7 +115,8 @@ func (r rules) repetitionOf(old chain, t *transition) (repetition, error) {
 	for name := range alias.Attributes.Sizes() {
 		hasValues = hasValues || r.isGuestValue(alias, name)
 	}
-	switch repeats := t.repeatsLogin(old) && (early || r.isUnspent(alias, old[1].Value)); {
+	reachesValues := t.repeatsLogin(old) && alias.End.Repeat.Issued != 0
+	switch repeats := reachesValues && (early || r.isUnspent(alias, old[1].Value)); {
 	case repeats && hasValues:
 		return supersedes, nil
 	case repeats:
@@ -125,6 +149,7 @@ func (r rules) undoLogin(p *plan, first *storedRevision, end proto.End) {
 	end.Deleted = true
 	tombstone := r.tombstone(first.Value)
 	tombstone.End = &end
+	tombstone.DeletedBy = otherRequests // or a request that has read the values there could log in with them
 	r.end(p, first, tombstone, proto.Destroyed)
 	r.confirm(p, first.Value.key)
 }

@@ -250,6 +250,8 @@ func inherit(read fetched, t *transition, repeats repetition) (next *proto.Sessi
 	revoked := own.isRevoked() && own.TenantEpoch == read.epoch
 	// A login form that keeps the secret was submitted twice, and the other request has already set the same user.
 	submittedTwice := t.KeepSecret && t.User == own.User
+	// After an automatic login, a request that has seen an empty session must not copy the guest's values.
+	sawNothing := view.hidden && own.isAlias() && own.End.Repeat != nil
 	next = own.Clone()
 	switch {
 	case !isLogin && (!own.isLive() || !early && !submittedTwice):
@@ -272,7 +274,7 @@ func inherit(read fetched, t *transition, repeats repetition) (next *proto.Sessi
 		if err := cmp.Or(checkVersion(next, t.IfMatch), checkLease(next, t.lock, read)); err != nil {
 			return nil, false, err
 		}
-	case old.live() && (early || repeats != separate), revoked && early && t.logsInAs(own.User):
+	case old.live() && (early && !sawNothing || repeats != separate), revoked && early && t.logsInAs(own.User):
 		// The ID has ended, but its record still has attributes that this login may keep.
 		//
 		// Either the record is an alias, and the form was submitted twice. The login continues from the alias and never
@@ -471,10 +473,7 @@ func (r rules) retire(p *plan, old chain, next *proto.Session, t *transition, re
 		if repeats == supersedes {
 			r.undoLogin(p, old.last(), *end)
 		}
-		end.Repeat = own.End.Repeat
-		if repeats != separate {
-			end.Repeat = &proto.Repeat{Shown: own.End.Repeat.Shown, Issued: next.Changed}
-		}
+		end.Repeat = repeats.after(own.End.Repeat, next)
 		end.At, end.Until = own.End.At, own.End.Until
 		r.put(p, r.newWrite(own.key, entry, retired))
 	case own.isTombstone() && !own.replaced():

@@ -255,7 +255,7 @@ func (t *sessionTable) follow(ctx context.Context, entry *storedRevision, level 
 		if err != nil {
 			return nil, err
 		}
-		records = append(records, next)
+		records = append(records, next).skipSuperseded()
 	}
 	return records, nil
 }

@@ -84,6 +84,7 @@ type secret struct {
 	next     *secret   // the successor, until the link is cut
 	later    []change  // made by the login, or under a newer secret
 	repeat   int       // after a guest's login through the middleware, the first revision of its session
+	bypassed bool      // a repeated login has left the guest's values in another session than next
 
 	logouts []*request // that have logged out of it; nil stands for anything else that is final
 }
@@ -465,10 +466,13 @@ func (m *model) login(r *request, user string, made change) status {
 	// A repeated login takes over the grace period, unless a client needs the old secret to release its lock.
 	repeated := r.reachesSession() && old.next.live() && old.next.user == user && !old.next.lockedRemotely(r)
 	// After a guest's login through the middleware, the guest's values are in only one session.
-	followsAutomatic := r.reachesSession() && old.ended && old.repeat != 0 && (!r.early || r.hidden != old)
-	takesOver := followsAutomatic && repeated && (r.early || old.mayUndoLogin())
-	undoes := takesOver && len(old.values) > 0
-	if followsAutomatic && r.early && !takesOver && len(old.values) > 0 {
+	followsAutomatic := r.reachesSession() && old.ended && old.repeat != 0
+	if followsAutomatic && r.early && r.hidden == old { // it starts from the empty session that it has seen
+		followsAutomatic, known, keep = false, false, false
+	}
+	takesOver := followsAutomatic && repeated && !old.bypassed && (r.early || old.mayUndoLogin())
+	undoes := takesOver && anyName(old.has)
+	if followsAutomatic && r.early && !takesOver && anyName(old.has) {
 		return conflict
 	}
 	keep = keep || takesOver
@@ -507,6 +511,9 @@ func (m *model) login(r *request, user string, made change) status {
 	}
 	if old.live() || repeated {
 		m.link(old, s, c)
+	}
+	if repeated && !takesOver {
+		old.bypassed = true
 	}
 	if isAutomatic || takesOver {
 		old.repeat = s.revision
