@@ -33,6 +33,9 @@ func TestAuditCoversEveryReadOfValues(t *testing.T) {
 	}
 	header.Set("Klatch-Session", sessionCookie.Value)
 	send(http.MethodPut, "/v1/documents/"+session.ID, value)
+	const token = "a-remember-token-of-default"
+	send(http.MethodPut, "/v1/session/remember", `{"token":"`+token+`","idle":"1h"}`)
+	header.Set("Klatch-Remember", token)
 
 	// "default" names both the user and a tenant.
 	names := strings.NewReplacer("{id}", session.ID, "pprof/{name}", "pprof/heap", "{name}", "default")
