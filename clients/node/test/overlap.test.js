@@ -134,13 +134,23 @@ for (const plain of [false, true]) {
   test(`${mode}: a login can be submitted twice, or repeated after a lost response`, async (t) => {
     for (const user of [undefined, (session) => session.userId]) {
       const site = await startSite(t, node, { plain, user });
-      for (const step of [set({ userId: "twice" }), inOrder(regenerate, set({ userId: "twice" }))]) {
+      const keepsId = set({ userId: "twice" });
+      for (const step of [keepsId, inOrder(regenerate, keepsId)]) {
         const first = site.browser();
         await first.visit(set({ cart: 1 }));
         const [second, third] = [site.browser(first.cookies), site.browser(first.cookies)];
         const responses = await orders.together(await first.begin(step), await second.begin(step));
+        // If the middleware has replaced the ID, there is one session, and so one cart, as on a stock store.
+        const hasOneSession = user && !plain && step === keepsId;
+        if (hasOneSession) {
+          const sessions = [await first.values(), await second.values()];
+          const used = sessions.filter((values) => Object.keys(values).length > 0);
+          assert.deepEqual(used, [{ cart: 1, userId: "twice" }]);
+        }
         for (const { status } of [...responses, await third.visit(step)]) assert.equal(status, 200);
-        for (const browser of [first, second, third]) assert.equal((await browser.values()).userId, "twice");
+        for (const browser of hasOneSession ? [third] : [first, second, third]) {
+          assert.equal((await browser.values()).userId, "twice");
+        }
       }
     }
   });
