@@ -251,7 +251,7 @@ class SpringCacheTest extends SpringCacheFixture {
                 .toArray(String[]::new);
         try (var server = start(Guide.class, properties)) {
             assertEquals(1, server.getBean(Guide.class).price(key));
-            assertEquals(1, b.get(key, NEVER));
+            assertEquals(1, b.getOnce(key, NEVER)); // waits for the fill, which the first server sends without waiting
             server.getBean(Guide.class).changePrice(key, 2);
             assertEquals(2, read(b, true));
         }
