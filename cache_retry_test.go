@@ -153,6 +153,29 @@ func TestFailedInvalidationReachesThePeersAfterAPartition(t *testing.T) {
 	})
 }
 
+// Without its store, the first node cannot verify that the second shares it.
+func TestFailedInvalidationReachesAPeerThatJoinsDuringTheOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		url, prices := newSharedStore(t), new(source)
+		network, first := simulatedCluster(t, url, 1)
+		defer injectOnAllLinks(nil)
+		shared.links[0].Inject(allMethods, fake.Fail(store.ErrUnavailable))
+		second := openSimulated(t, network, url, 2)
+		defer second.Close()
+		both := caches([]*Node{first[0], second}, prices, CacheOptions[string, price]{})
+		time.Sleep(time.Minute)
+		wantCents(t, "at first", 0, both[1])
+		prices.cents.Store(1)
+		wantCents(t, "before the invalidation", 0, both[1])
+
+		if both[0].Invalidate(t.Context(), "0") == nil {
+			t.Fatal("an invalidation succeeded without the store")
+		}
+		time.Sleep(time.Minute)
+		wantCents(t, "while the first node still lacks the store", 1, both...)
+	})
+}
+
 func TestCloseHandsOverAnInvalidationInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newRetryCluster(t)

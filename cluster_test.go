@@ -130,19 +130,7 @@ func simulatedCluster(t *testing.T, store string, count int) (network *netsim.Ne
 		time.Sleep(time.Minute) // memberlist does not wait for its goroutines
 	})
 	for i := 1; i <= count; i++ {
-		transport, err := network.Transport(netsim.Addr(i))
-		if err != nil {
-			t.Fatal(err)
-		}
-		config := Config{Store: store, Name: fmt.Sprint("n", i), Gossip: transport.Addr().String()}
-		if i > 1 {
-			config.Join = []string{netsim.Addr(1).String()}
-		}
-		node, err := openOn(transport, config)
-		if err != nil {
-			t.Fatal(err)
-		}
-		all = append(all, node)
+		all = append(all, openSimulated(t, network, store, i))
 	}
 	for _, node := range all {
 		testkit.WaitFor(t, 30*time.Second, "a ready node that knows all members", func() bool {
@@ -150,6 +138,24 @@ func simulatedCluster(t *testing.T, store string, count int) (network *netsim.Ne
 		})
 	}
 	return network, all
+}
+
+// openSimulated opens the node with the number i, which joins the first. The caller must close it.
+func openSimulated(t *testing.T, network *netsim.Network, store string, i int) *Node {
+	t.Helper()
+	transport, err := network.Transport(netsim.Addr(i))
+	if err != nil {
+		t.Fatal(err)
+	}
+	config := Config{Store: store, Name: fmt.Sprint("n", i), Gossip: transport.Addr().String()}
+	if i > 1 {
+		config.Join = []string{netsim.Addr(1).String()}
+	}
+	node, err := openOn(transport, config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return node
 }
 
 // sharedStore is the driver for "shared:" URLs. All nodes use one store, each through its own fault-injecting link.

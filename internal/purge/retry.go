@@ -31,8 +31,9 @@ const (
 	maxNamed = 10
 )
 
-// takeOverMethod makes a peer retry a purge.
-var takeOverMethod = cluster.Method[writeRequest, struct{}]{Name: "purge.take-over"}
+// takeOverMethod makes a peer retry a purge. It is for any member, because a node without its store cannot verify a
+// peer that has just joined, and a purge from another store's node only costs some loads.
+var takeOverMethod = cluster.Method[writeRequest, struct{}]{Name: "purge.take-over", AnyMember: true}
 
 // failure is one failed purge, which all of its scopes in tenant.unstored point to.
 type failure struct {
