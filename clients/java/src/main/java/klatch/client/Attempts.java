@@ -13,7 +13,7 @@ final class Attempts {
     private static final long MIN_BACKOFF_NANOS = TimeUnit.MILLISECONDS.toNanos(50);
     private static final long MAX_BACKOFF_NANOS = TimeUnit.SECONDS.toNanos(1);
     private static final long OPTIONAL_NANOS = TimeUnit.SECONDS.toNanos(5);
-    private static final String CACHES_PATH = "/v1/application-caches/";
+    private static final String CHECK_PATH = "/v1/application-caches/check";
 
     final long began = System.nanoTime();
 
@@ -112,11 +112,9 @@ final class Attempts {
                     address.verified = false;
                 }
                 blame(address, reply.describe());
-            } else if (reply.status() == 404 && call.path.startsWith(CACHES_PATH)) {
-                lastFailure = address + ": the caches need nodes of 0.3.0 or later"; // another node may be newer
             } else if (reply.isBusy()) {
                 lastFailure = address + ": " + reply.describe();
-                if (reply.status() == 429 && call.path.equals(CACHES_PATH + "check")) {
+                if (reply.status() == 429 && call.path.equals(CHECK_PATH)) {
                     // A check serves all requests that wait for it, so waiting for the tenant's rate limit costs less
                     // than giving up.
                     tried.remove(address);

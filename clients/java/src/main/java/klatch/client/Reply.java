@@ -27,13 +27,6 @@ public final class Reply {
      * whose response might never end.
      */
     private static final int MAX_BYTES = 64 << 20;
-    /**
-     * Parts of the error messages that show that a node is too old for this client. A node sends the first if it does
-     * not know the field "snapshot", or a field inside it. A node of 0.2.0 sends the second if a call that creates a
-     * session has a snapshot.
-     */
-    private static final List<String> OLD_NODE_ERRORS =
-            List.of("unknown field", "\"snapshot\" belongs to a save or a rotation");
 
     private final int status;
     private final String node;
@@ -280,10 +273,6 @@ public final class Reply {
         }
         if (isFailure()) {
             throw KlatchException.logged(isUnavailable() ? 503 : 500, describe());
-        }
-        if (status == 400 && OLD_NODE_ERRORS.stream().anyMatch(describe()::contains)) {
-            throw new KlatchException(
-                    500, "This client needs klatch 0.3.0 or later to save a session. Upgrade the nodes first", null);
         }
         if (warning() != null) {
             throw KlatchException.logged(statusForBrowser(), describe());

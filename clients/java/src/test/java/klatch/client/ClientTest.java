@@ -35,22 +35,6 @@ class ClientTest extends FakeCluster {
         return request.body().matches("(?s).*\"wait\":\"[1-9].*");
     }
 
-    @ParameterizedTest
-    @ValueSource(
-            strings = {
-                "json: unknown field \"snapshot\"",
-                "Field \"snapshot\" belongs to a save or a rotation: a new session has none."
-            })
-    void olderNodeMustBeUpgraded(String detail) throws Exception {
-        FakeNode node = node("a");
-        node.handler = request -> new FakeNode.Response(400, Map.of("detail", detail));
-        connect(node);
-        var failure =
-                assertThrows(KlatchException.class, () -> client.send(save()).orThrow());
-        assertTrue(failure.getMessage().contains("Upgrade the nodes first"), failure.getMessage());
-        assertEquals(1, node.calls.size());
-    }
-
     @Test
     void triesNodesInRendezvousOrderWithOneIdempotencyKey() throws Exception {
         FakeNode[] nodes = {node("a"), node("b"), node("c"), node("d")};
