@@ -27,6 +27,8 @@ final class Flight {
     volatile Entry entry;
     /** It is set when the load has failed. */
     volatile Throwable error;
+    /** Whether the load's own request was interrupted or canceled, so that its error is not for the waiters. */
+    volatile boolean canceled;
 
     private final long termMillis;
     private final long began = System.nanoTime();

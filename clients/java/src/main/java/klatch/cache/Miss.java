@@ -3,9 +3,12 @@ package klatch.cache;
 import static java.util.concurrent.CompletableFuture.completedFuture;
 
 import java.util.List;
+import java.util.Objects;
+import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 import java.util.function.Supplier;
+import java.util.stream.Stream;
 import klatch.client.TraceContext;
 
 /**
@@ -17,6 +20,8 @@ final class Miss {
     static final Entry PENDING = new Entry(null, List.of(), null, 0, 0);
     /** The least time between two gets of a pending key. */
     private static final long POLL_MILLIS = 100;
+    /** How many of an error's causes are examined. They may form a cycle. */
+    private static final int MAX_CAUSES = 32;
 
     private final SharedCache cache;
     private final String key;
@@ -73,6 +78,7 @@ final class Miss {
         }
         return (check.hasSucceeded() ? fetch(own) : load(own)).whenComplete((value, error) -> {
             if (error != null) {
+                own.canceled |= isCancellation(error);
                 own.error = error;
                 end(own, null);
             }
@@ -102,7 +108,7 @@ final class Miss {
             cache.entries.hits.incrementAndGet();
             return use(entry);
         }
-        if (flight.error != null && flight.satisfies(check)) {
+        if (flight.error != null && !flight.canceled && flight.satisfies(check)) {
             return CompletableFuture.failedFuture(flight.error);
         }
         entry = cache.entries.find(key, check);
@@ -112,7 +118,7 @@ final class Miss {
     /** Decodes another request's result. Even that can fail, if a serialization filter rejects the value's class. */
     private CompletableFuture<Object> use(Entry entry) {
         return CompletableFuture.supplyAsync(() -> cache.decode(entry), executor)
-                .thenCompose(found -> found.isHit() ? completedFuture(found.value()) : runLoad());
+                .thenCompose(found -> found.isHit() ? completedFuture(found.value()) : runLoad(load));
     }
 
     /** Asks the owner until it has the value, or tells this request to load it. */
@@ -136,7 +142,7 @@ final class Miss {
 
     /** Runs the load function, and reports the result to the waiting requests and to the owner. */
     private CompletableFuture<Object> load(Flight flight) {
-        return runLoad()
+        return runLoad(() -> startLoad(flight))
                 .thenApply(value -> {
                     end(flight, cache.newEntry(key, cache.codec.encode(value), since.purges, since.epoch));
                     return value;
@@ -149,8 +155,23 @@ final class Miss {
                 });
     }
 
-    private CompletableFuture<Object> runLoad() {
-        return CompletableFuture.supplyAsync(load, executor).thenCompose(loading -> loading.thenApply(value -> value));
+    private CompletableFuture<?> startLoad(Flight flight) {
+        try {
+            return load.get();
+        } finally {
+            // A JDBC driver may report an interrupt as an ordinary SQLException, and only leave the thread's flag set.
+            flight.canceled = Thread.currentThread().isInterrupted();
+        }
+    }
+
+    private static boolean isCancellation(Throwable error) {
+        return Stream.iterate(error, Objects::nonNull, Throwable::getCause)
+                .limit(MAX_CAUSES)
+                .anyMatch(cause -> cause instanceof InterruptedException || cause instanceof CancellationException);
+    }
+
+    private CompletableFuture<Object> runLoad(Supplier<? extends CompletableFuture<?>> start) {
+        return CompletableFuture.supplyAsync(start, executor).thenCompose(loading -> loading.thenApply(value -> value));
     }
 
     /** Ends the request's own flight. The entry is null if it has failed. */

@@ -11,6 +11,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.google.gson.JsonParser;
 import java.io.IOException;
+import java.net.SocketTimeoutException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -22,6 +23,7 @@ import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.BooleanSupplier;
 import java.util.function.Consumer;
@@ -347,6 +349,62 @@ class SharedCacheTest {
         assertSame(error, assertThrows(IllegalStateException.class, () -> Blocking.join(failing)));
         waiting.forEach(read -> assertEquals("v", read.join()));
         assertTrue(b.count("get") <= 2, "the waiter has sat out the lease");
+    }
+
+    /** Returns the read of a waiter that shares the check of a load, and has joined that load before it fails. */
+    private CompletableFuture<Object> waiterOf(Supplier<CompletableFuture<?>> failingLoad) {
+        var request = new Request();
+        var waiters = new ArrayList<CompletableFuture<Object>>();
+        Supplier<CompletableFuture<?>> load = () -> {
+            waiters.add(a.cache.get(request, "k", () -> completedFuture("own"), Runnable::run));
+            return failingLoad.get();
+        };
+        assertThrows(RuntimeException.class, () -> Blocking.run(executor -> a.cache.get(request, "k", load, executor)));
+        return waiters.get(0);
+    }
+
+    @Test
+    void waiterGetsTheErrorOfAFailedLoad() {
+        var error = new IllegalStateException(new SocketTimeoutException("no database"));
+        var waiter = waiterOf(() -> CompletableFuture.failedFuture(error));
+        assertSame(error, assertThrows(IllegalStateException.class, () -> Blocking.join(waiter)));
+    }
+
+    @Test
+    void waiterLoadsAfterAnInterruptedException() {
+        var waiter = waiterOf(() -> {
+            throw new IllegalStateException(new InterruptedException());
+        });
+        assertEquals("own", waiter.join());
+    }
+
+    @Test
+    void waiterLoadsAfterAnInterruptThatOnlyTheThreadShows() {
+        var waiter = waiterOf(() -> {
+            Thread.currentThread().interrupt();
+            throw new IllegalStateException("the query was aborted");
+        });
+        assertTrue(Thread.interrupted());
+        assertEquals("own", waiter.join());
+    }
+
+    @Test
+    void waiterLoadsAfterACanceledLoad() {
+        var canceled = new CompletableFuture<>();
+        canceled.cancel(true);
+        assertEquals("own", waiterOf(() -> canceled).join());
+    }
+
+    @Test
+    void timeoutOfTheLoadingRequestLeavesTheLoadToItsWaiters() {
+        var slow = new SlowLoad();
+        var request = new Request();
+        var impatient = a.cache.get(request, "k", slow, Runnable::run);
+        slow.awaitStart();
+        var waiter = a.cache.get(request, "k", slow, Runnable::run);
+        impatient.completeExceptionally(new TimeoutException());
+        slow.finish("value");
+        assertEquals("value", waiter.join());
     }
 
     @Test
