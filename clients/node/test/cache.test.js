@@ -12,7 +12,6 @@ const { KlatchStore, MemoryStore } = require("connect-klatch");
 const { KlatchCaches, KlatchError } = require("connect-klatch/cache");
 const express = require("express");
 const { Purges } = require("../lib/cache/purges.js");
-const { fakeNode, problem } = require("./fake-nodes.js");
 const { listen, send, startNode } = require("./site.js");
 const { acceptSocket } = require("./sockets.js");
 
@@ -225,19 +224,6 @@ describe("the cache", { concurrency: true, timeout: 60_000 }, () => {
     const checks = p.calls.check;
     p.fault = () => p.calls.check <= checks + 2 && { status: 429, type: "urn:klatch:error:rate-limited" };
     assert.equal(await p.cache.get("k", never), "cached");
-  });
-
-  test("a node of an older release is skipped", async (t) => {
-    const older = await fakeNode(t, "older", { script: [problem(404, "not-found")] });
-    const logger = { info() {}, warn() {} };
-    for (let i = 0; older.calls.length === 0; i++) {
-      const caches = new KlatchCaches({ application: `${i}`, nodes: [older.url, node.url], discovery: false, logger });
-      t.after(() => caches.close());
-      const cache = caches.create("test");
-      await cache.invalidate("k");
-      await cache.get("k", () => "cached");
-      assert.equal(await cache.get("k", never), "cached");
-    }
   });
 
   test("an owner's value that arrives after its invalidation is not kept", async (t) => {

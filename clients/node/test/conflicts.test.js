@@ -375,19 +375,6 @@ test("a name that klatch cannot store can be read and deleted", async (t) => {
   }
 });
 
-test("an older node gets no save without a snapshot", async (t) => {
-  for (const detail of ['json: unknown field "snapshot"', 'Field "snapshot" belongs to a save or a rotation']) {
-    const site = await startSite(t, node);
-    site.fault = ({ body }) =>
-      body.includes("snapshot") && { status: 400, type: "urn:klatch:error:bad-request", detail };
-    const browser = site.browser();
-    await browser.visit(set({ a: 1 }));
-    const { status, body } = await browser.visit(set({ a: 2 }));
-    assert.deepEqual([status, await browser.values()], [500, { a: 1 }]);
-    assert.match(body, /upgrade the nodes first/);
-  }
-});
-
 test("a save names its framework, method and route", async (t) => {
   const change = (req, res, next) => {
     req.session.n++;

@@ -5,7 +5,7 @@ const { KlatchError, errorOf, problemOf } = require("./errors.js");
 
 const ATTEMPT_MS = 3_000;
 const OPTIONAL_MS = 5_000; // limits an optional call, but leaves it time for a second node after a hung one
-const CACHES_PATH = "/v1/application-caches/";
+const CHECK_PATH = "/v1/application-caches/check";
 const FIRST_BACKOFF_MS = 50;
 const MAX_BACKOFF_MS = 1_000;
 const TIMER_ERROR_MS = 2; // how early a timer can fire, because it counts whole milliseconds
@@ -100,12 +100,10 @@ class Call {
     } else if (problem.status === 423) {
       this.#tried.delete(address);
       await this.#prepareWait(problem, began);
-    } else if (problem.status === 404 && this.#request.path.startsWith(CACHES_PATH)) {
-      this.#cause = `${address}: the caches need nodes of 0.3.0 or later`; // another node may be newer
     } else if (problem.status === 429 || problem.code === "overloaded" || problem.code === "request-running") {
       if (this.#partial) throw this.#partial;
       // A check serves all requests that wait for it, so waiting for the tenant's rate limit costs less than giving up.
-      if (problem.status === 429 && this.#request.path === `${CACHES_PATH}check`) this.#tried.delete(address);
+      if (problem.status === 429 && this.#request.path === CHECK_PATH) this.#tried.delete(address);
       if (!this.#failsFast(address)) await this.#backOff();
     } else {
       throw errorOf(problem);

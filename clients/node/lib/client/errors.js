@@ -1,8 +1,5 @@
 "use strict";
 
-// The errors by which old nodes reject the field `snapshot`: those of 0.1.x always, and those of 0.2.0 in a creation.
-const SNAPSHOT_REFUSED = /unknown field "snapshot"|"snapshot" belongs to a save or a rotation/;
-
 /**
  * A failed operation on a session or a cache. It has the properties of the package http-errors: Express responds with `status` and
  * `headers`, and NestJS also requires `statusCode` and `expose`.
@@ -39,14 +36,6 @@ function errorOf(problem) {
   const { status, code, detail, replaced } = problem;
   if (code === "session-gone" || code === "session-corrupt") {
     return new KlatchError(409, replaced ? "session-replaced" : "session-gone", detail, problem);
-  }
-  if (status === 400 && SNAPSHOT_REFUSED.test(detail)) {
-    return new KlatchError(
-      500,
-      "node-outdated",
-      "this client needs nodes of 0.3.0 or later; upgrade the nodes first",
-      problem,
-    );
   }
   if (status === 409 || code === "conflict") return new KlatchError(409, code, detail, problem);
   return new KlatchError([423, 429, 503].includes(status) ? 503 : 500, code, detail, problem);

@@ -24,6 +24,6 @@ export class KlatchError extends Error {
   readonly expose: boolean;
   /** The headers for the response: `Retry-After` with 503. */
   readonly headers: Record<string, string>;
-  /** `unavailable`, `different-clusters`, `node-outdated`, or the name of the API's error, such as `conflict` or `session-gone`. */
+  /** `unavailable`, `different-clusters`, or the name of the API's error, such as `conflict` or `session-gone`. */
   readonly code: string;
 }
