@@ -1,4 +1,4 @@
-# The part of the gate that needs no root. docs/contributing/ci.md describes the rest.
+# The gate's fast tests and linters, for Go and for the clients. docs/contributing/ci.md describes the rest.
 name: Test
 
 on:
@@ -23,3 +23,29 @@ jobs:
           cache-dependency-path: "**/go.sum"
       # With CI set, a test that lacks PostgreSQL or PgBouncer would fail, instead of being listed as skipped.
       - run: env -u CI make test lint
+
+  clients:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod
+          cache-dependency-path: "**/go.sum"
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: "17"
+          cache: maven
+      - uses: actions/setup-node@v5
+        with:
+          node-version: "24.16.0" # as in test/tools.sh, since a test measures this version's garbage collector
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.13"
+      - run: echo "NODE24_BINARY=$(command -v node)" >>"$GITHUB_ENV"
+      - run: make tools GATE=1
+      - run: make test-clients
