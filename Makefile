@@ -242,7 +242,7 @@ bin/applications/reactive: $(wildcard test/applications/spring-session/reactive/
 
 # The applications of TestCaches and BenchmarkApplicationCaches, which use only Spring's own interfaces.
 bin/applications/caches: $(wildcard test/applications/spring-session/caches/*.java)
-	$(call need,javac bin/spring-session/installed)
+	$(call need,javac bin/spring-session/webflux3)
 	rm -rf $@ && javac -proc:none -cp 'bin/spring-session/webflux3/*' -d $@ $^
 
 # Short runs of Maven take less CPU time without the optimizing compiler.
@@ -326,7 +326,7 @@ recovery: build jar bin/applications/java ## overload a node through Express, Dj
 	$(E2E) -timeout 25m -run 'TestRecovery/$(value RUN)' -v ./applications $(ARGS)
 
 .PHONY: smoke
-smoke: build jar bin/applications/java ## kill a node behind HAProxy, and try each client's framework, a Redis client and the proxy
+smoke: build jar bin/applications/java bin/applications/caches ## kill a node behind HAProxy, and try each client's sessions and cache, a Redis client and the proxy
 	$(call need,haproxy node clients/node/node_modules bin/python/installed)
 	$(E2E) -p 1 -run '^TestSmoke' -v ./e2e ./applications $(ARGS) | grep --line-buffered -v '^=== '
 
@@ -429,8 +429,8 @@ packages-test: packages ## install the .deb on a minimal Debian with systemd, cr
 	timeout 10m deploy/package/test.sh bin/packages/*.deb
 
 .PHONY: fixtures
-fixtures: ## write the stores, messages and names that later releases must accept to test/compat/testdata (RELEASE=0.1.0)
-	@[[ "$(RELEASE)" =~ ^[0-9]+\.[0-9]+\.[0-9]+$$ ]] || { echo "use: make fixtures RELEASE=0.1.0"; exit 1; }
+fixtures: ## write the stores, messages and names that later releases must accept to test/compat/testdata (RELEASE=1.2.3)
+	@[[ "$(RELEASE)" =~ ^[0-9]+\.[0-9]+\.[0-9]+$$ ]] || { echo "use: make fixtures RELEASE=1.2.3"; exit 1; }
 	@test -z "$$(git tag -l v$(RELEASE))" || { echo "v$(RELEASE) is tagged, so its fixtures must not change."; exit 1; }
 	@test -z "$$(git status --porcelain -- ':!test/compat/testdata')" || { echo "Commit your changes first: the fixtures record their commit."; exit 1; }
 	CI=true $(GO) test -C test -count=1 ./compat -args -generate $(RELEASE)

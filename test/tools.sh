@@ -217,11 +217,18 @@ install_java_servers() {
 }
 
 # install_spring_session installs Spring Session with each server, on Spring Boot 3 and 4. Version 4 has no Undertow.
+# The gate needs only the two stacks of the caches' applications.
 install_spring_session() {
 	local pom=test/applications/spring-session/pom.xml stack server profile
+	local stacks=({jetty,webflux,gateway,tomcat}{3,4} undertow3) marker=installed
+	if [ "$tier" = gate ]; then
+		stacks=(jetty3 webflux3)
+		marker=installed-for-gate
+	fi
 	! cmp -s $pom bin/spring-session/installed || return 0
+	! cmp -s $pom bin/spring-session/$marker || return 0
 	rm -rf bin/spring-session
-	for stack in {jetty,webflux,gateway,tomcat}{3,4} undertow3; do
+	for stack in "${stacks[@]}"; do
 		server=${stack%?}
 		case $server in
 		webflux | gateway) profile=$server ;;
@@ -230,7 +237,7 @@ install_spring_session() {
 		MAVEN_OPTS="-XX:TieredStopAtLevel=1 ${MAVEN_OPTS-}" mvn -B -q -f $pom -P "boot${stack: -1},$profile" -Dserver="$server" \
 			dependency:copy-dependencies -DoutputDirectory="$PWD/bin/spring-session/$stack"
 	done
-	cp $pom bin/spring-session/installed
+	cp $pom bin/spring-session/$marker
 }
 
 # install_opentelemetry installs the SDKs, instrumentations and agent of make traces. They stay out of the applications'
@@ -326,6 +333,7 @@ fi
 npm_install clients/node
 install_node24
 install_java_servers
+install_spring_session
 install_python
 install_linter
 [ "$tier" != gate ] || exit $status
@@ -336,7 +344,6 @@ npm_install bin/openapi @redocly/cli@2.83.0 openapi-typescript@7.13.0 openapi-fe
 npm_install bin/pouchdb pouchdb-server@4 # a CouchDB-compatible server
 fetch_java_quick_start
 fetch_shop_libraries
-install_spring_session
 install_opentelemetry
 npm_install bin/keyv @keyv/redis@5.1.6 @redis/client@5.12.5 keyv@5.6.0
 npm_install bin/old-stores express-session@1.19.0 connect-mongo@6.0.0 mongodb@7.10.1 connect-pg-simple@10.0.0 pg@8.23.1 \

@@ -3,6 +3,7 @@
 package applications
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"path"
@@ -16,22 +17,29 @@ import (
 	"klatch/internal/testkit/testcluster"
 )
 
-// cacheRaces are too narrow for a generated history to meet in every run, so each has a story. The stories assert
-// little themselves, because every read checks its value. Server 0 reads, and server 1 changes the rows.
-var cacheRaces = []struct {
+type cacheRace struct {
 	name string
 	run  func(*testing.T, *cacheSite)
-}{
+}
+
+// quickCacheRaces need no fault of a node or of the store, and pass on a machine of any speed. The gate runs them.
+var quickCacheRaces = []cacheRace{
+	{"BuiltFromOldValue", testBuiltFromOldValue},
+	{"JoinsOldLoad", testJoinsOldLoad},
+	{"LateResponses", testLateResponses},
+	{"FailedLoad", testFailedLoad},
+}
+
+// cacheRaces are too narrow for a generated history to meet in every run, so each has a story. The stories assert
+// little themselves, because every read checks its value. Server 0 reads, and server 1 changes the rows.
+var cacheRaces = append([]cacheRace{
 	{"PartitionedNode", testPartitionedNode},
 	{"OwnerIsBehind", testOwnerIsBehind},
 	{"CheckIsBehind", testCheckIsBehind},
-	{"BuiltFromOldValue", testBuiltFromOldValue},
-	{"JoinsOldLoad", testJoinsOldLoad},
 	{"UnstoredInvalidation", testUnstoredInvalidation},
-	{"LateResponses", testLateResponses},
 	{"OlderStore", testOlderStore},
 	{"Compaction", testCompaction},
-}
+}, quickCacheRaces...)
 
 // inBackground runs f on another goroutine. The test must call wait before it ends.
 func inBackground(t *testing.T, f func()) (wait func()) {
@@ -81,11 +89,14 @@ func (s *cacheSite) beginLoad(t *testing.T, server int, e entry) (finish func())
 	})
 }
 
+// timeToJoin is how long a story gives a request to join a load or a call in flight.
+const timeToJoin = 300 * time.Millisecond
+
 // readDuring reads e, and calls finish once that request has had the time to join a load or a call in flight. A client
 // may wait for those or not, so there is no event to wait for.
 func (s *cacheSite) readDuring(t *testing.T, server int, e entry, finish func()) {
 	wait := inBackground(t, func() { s.read(t, server, e) })
-	time.Sleep(300 * time.Millisecond)
+	time.Sleep(timeToJoin)
 	finish()
 	wait()
 }
@@ -240,6 +251,35 @@ func testJoinsOldLoad(t *testing.T, s *cacheSite) {
 	story(byKey, 0)
 }
 
+// A load fails while another request of its server waits for it. That request gets the error, and does not query the
+// failing database itself. The error is not cached.
+//
+// No event shows that a request is waiting. One that arrives too late loads the value, so the story is then repeated.
+func testFailedLoad(t *testing.T, s *cacheSite) {
+	testcluster.Eventually(t, func() error {
+		e := product(s.newRow())
+		waiter := s.begin(t, 0, inRequest)
+		defer waiter.end()
+		waiter.get(nil, product(s.newRow())) // a request shares only the error of one that has checked no earlier
+
+		b := newBarrier(t)
+		fail := b.hold(func() {
+			h := s.begin(t, 0, inRequest)
+			defer h.end()
+			h.get(func() error { return errors.Join(b.pass(), errLoadFailed) }, e)
+		})
+		wait := inBackground(t, func() { waiter.get(nil, e) })
+		time.Sleep(timeToJoin)
+		fail()
+		wait()
+		if waiter.hasSeen(e) {
+			return errors.New("the waiting request has loaded the value, want the error of the failed load")
+		}
+		s.readEverywhere(t, e)
+		return nil
+	})
+}
+
 // While the store is down, the nodes serve checks from memory, and an invalidation fails. It has no epoch, but the
 // servers must drop the old value all the same.
 func testUnstoredInvalidation(t *testing.T, s *cacheSite) {
@@ -265,6 +305,9 @@ func testUnstoredInvalidation(t *testing.T, s *cacheSite) {
 // A node's response is delayed, and arrives after an invalidation. It serves only the requests that began before.
 func testLateResponses(t *testing.T, s *cacheSite) {
 	delayed := func(name string, row int) (finish func()) {
+		// If a delayed call has timed out, the server skips its calls until a check has succeeded.
+		unchanged := product(s.newRow())
+		testkit.WaitFor(t, testcluster.Timeout, "a hit", func() bool { return s.read(t, 0, unchanged) == 0 })
 		b := newBarrier(t)
 		s.network.intercept(t, func(w http.ResponseWriter, r *http.Request, node http.Handler) {
 			node.ServeHTTP(w, r) // the response is buffered until this function returns

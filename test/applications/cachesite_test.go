@@ -59,9 +59,15 @@ type cacheServer struct {
 // startCacheSite starts a site. If direct is set, its first server connects to the nodes as in production, and only the
 // second goes through s.network.
 func startCacheSite(t *testing.T, application Application, direct bool) *cacheSite {
-	s := &cacheSite{cluster: &cluster{postgres: startPostgres(t)}, application: application, shop: newCatalog()}
+	c := &cluster{postgres: startPostgres(t)}
+	c.start(t)
+	return startCacheSiteOn(t, c, application, direct)
+}
+
+// startCacheSiteOn is like startCacheSite for nodes that are running.
+func startCacheSiteOn(t *testing.T, c *cluster, application Application, direct bool) *cacheSite {
+	s := &cacheSite{cluster: c, application: application, shop: newCatalog()}
 	s.usedRows.Store(historyRows)
-	s.start(t)
 	var nodes testcluster.Cluster
 	for _, m := range s.started {
 		nodes = append(nodes, m.Node)
