@@ -42,8 +42,7 @@ const (
 )
 
 // ApplicationCaches, appended to a tenant, names the purges of its application caches. They have their own epoch, but
-// their records belong to the tenant, and are removed with it. A node of 0.2.0 refuses to write such a purge for a
-// peer, because no key can have a slash in its tenant.
+// their records belong to the tenant, and are removed with it.
 const ApplicationCaches = "/applications"
 
 // PurgesKey returns the key of a tenant's [PurgeRecord] at level 0. tenant may end with [ApplicationCaches].

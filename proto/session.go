@@ -114,7 +114,7 @@ type Session struct {
 	DeletedBy uint64
 
 	// LockedChange is the version of the last save under a lock that has changed an attribute, or 0. An older snapshot
-	// may not overwrite the session. Nodes of 0.2.0 preserve this field, but neither set nor respect it.
+	// may not overwrite the session.
 	LockedChange Version
 
 	// Application names the application whose session this is. It is empty if the session's creator has named none.

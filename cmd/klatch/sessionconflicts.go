@@ -38,7 +38,7 @@ route's counts in memory, until a day after its last conflict.`,
 
 func writeConflicts(w io.Writer, conflicts admin.Conflicts) {
 	if len(conflicts.Unreachable) > 0 {
-		fmt.Fprintf(w, "The conflicts on %s are missing. Those nodes did not respond, or run 0.1.x.\n",
+		fmt.Fprintf(w, "The conflicts on %s are missing. Those nodes did not respond.\n",
 			strings.Join(conflicts.Unreachable, ", "))
 	}
 	if len(conflicts.Races) == 0 {
@@ -56,9 +56,6 @@ func writeRace(w io.Writer, race races.Race) {
 	fmt.Fprintf(w, "Conflicts over %s:\n", race.Subject())
 	fmt.Fprintln(w, "  ROUTE\tOVERWRITTEN\tDROPPED\tREFUSED\tLAST")
 	for _, e := range race.Routes {
-		if e.Total() == 0 { // a node of 0.2.0 also lists the routes that have merely written the attribute
-			continue
-		}
 		fmt.Fprintf(w, "  %s\t%d\t%d\t%d\t%s\n",
 			terminal.Escape(e.String()), e.Overwritten, e.Dropped, e.Refused, e.Last.Format(time.RFC3339))
 	}

@@ -10,11 +10,9 @@ import (
 )
 
 func TestSessionConflictsEndWithOneAdvice(t *testing.T) {
-	// The response is that of 0.2.0, which adds settings, and the routes that have merely written the attribute.
 	const response = `{"conflicts": [
-		{"attribute": "csrfSecret", "refused": 2, "lock": ["lockPaths: [\"/login\"],"], "routes": [
-			{"method": "POST", "path": "/login", "refused": 2, "last": "2026-01-01T12:00:00Z"},
-			{"method": "GET", "path": "/form"}]},
+		{"attribute": "csrfSecret", "refused": 2, "routes": [
+			{"method": "POST", "path": "/login", "refused": 2, "last": "2026-01-01T12:00:00Z"}]},
 		{"attribute": "", "dropped": 1, "routes": [
 			{"method": "GET", "path": "/poll", "dropped": 1, "last": "2026-01-01T12:00:00Z"}]}]}`
 	const tables = `Conflicts over attribute "csrfSecret":

@@ -198,7 +198,7 @@ func TestCheckListsFailedInvalidationUntilItIsStored(t *testing.T) {
 	})
 }
 
-func TestOlderReleaseOwnsNoKeys(t *testing.T) {
+func TestOwnerThatRefusesCallsLeavesItsKeysToTheNext(t *testing.T) {
 	onCluster(t, func(_ *testing.T, c *testCluster, key string) {
 		c.muxes[2] = cluster.Mux{}
 		c.begin(0).want(key, "load")

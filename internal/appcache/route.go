@@ -117,7 +117,7 @@ func (s *Service) offer(ctx context.Context, tenant string, req FillRequest, why
 }
 
 // owners returns the nodes that can own keys, always including this one. A Go program's node without the HTTP API owns
-// none. A node of an older release refuses the calls, and so leaves its keys to their next owners.
+// none.
 func (s *Service) owners() []string {
 	names := []string{s.opts.Self.Node}
 	for _, m := range s.members() {

@@ -36,7 +36,7 @@ func FuzzCacheWorksWithAnyName(f *testing.F) {
 	})
 }
 
-// Nodes of 0.2.0 use the same space, and must get this release's invalidations.
+// Nodes of 0.3.0 use the same space, and must get this release's invalidations.
 func TestSpaceKeepsANameThatFits(t *testing.T) {
 	name := "a%2Fb #é" + strings.Repeat("x", 65)
 	if got, want := Space(name), "cache:"+name; got != want {

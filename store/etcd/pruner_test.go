@@ -111,7 +111,7 @@ func TestPrunerKeepsEveryRecordIndexed(t *testing.T) {
 	}
 }
 
-// checkIndex checks that each expiring record has the index entry by which the sweeper of 0.1.0 finds it.
+// checkIndex checks that each expiring record has the index entry by which the sweeper finds it.
 func (s *server) checkIndex(t *testing.T) {
 	t.Helper()
 	all, err := s.client.Get(t.Context(), "", clientv3.WithPrefix())

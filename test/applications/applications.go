@@ -201,7 +201,7 @@ func uvicornCommand(t testing.TB, s *Server, directory string) *exec.Cmd {
 func pythonCommand(t testing.TB, s *Server, directory string, args ...string) *exec.Cmd {
 	cmd := exec.Command(testcluster.Binary(t, "python/bin/python"), append([]string{"-m"}, args...)...)
 	cmd.Dir = s.find(t, "test/applications/"+directory)
-	shared := filepath.Join(cmd.Dir, "../python") // absent from 0.1.0
+	shared := s.find(t, "test/applications/python")
 	cmd.Env = append(cmd.Environ(), "PYTHONPATH="+shared+":"+s.find(t, "clients/python"), "HOME="+t.TempDir())
 	return cmd
 }

@@ -20,7 +20,7 @@ import (
 	"klatch/internal/testkit/testcluster"
 )
 
-// newSetting is unknown to the nodes of 0.1.x. Later releases only see its value change.
+// newSetting differs between the nodes while the test adds or removes it.
 const newSetting = "--session.independent=default,lastSeen"
 
 // TestUpgrade follows docs/reference/compatibility.md under load. It upgrades the nodes from bin/klatch-older, adds a
@@ -58,10 +58,9 @@ type rollout struct {
 
 type rollingSite struct {
 	site
-	stickyURL string
-	control   string // the address of HAProxy's runtime API
-	groups    []*group
-	draining  sync.RWMutex // held for reading during each step of a group
+	control  string // the address of HAProxy's runtime API
+	groups   []*group
+	draining sync.RWMutex // held for reading during each step of a group
 
 	mu     sync.Mutex     // guards counts
 	counts map[string]int // of the successful steps, and of the pages of each server
@@ -94,7 +93,6 @@ func startRollout(t *testing.T, b build) *rollout {
 			"\nglobal\n", "\nglobal\n  stats socket "+s.control+" level admin\n",
 			"inter 250ms", "inter 2s downinter 250ms") // or health checks would be most of the load
 		s.url = balancer["non-sticky"]
-		s.stickyURL = balancer["sticky"]
 		for range workers {
 			g := &group{t: t, site: s}
 			check(t, g.logIn())

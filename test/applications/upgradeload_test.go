@@ -74,19 +74,12 @@ func wantStatus(p page, status int) error {
 }
 
 func (g *group) logIn() error {
-	// The application of 0.1.0 does not set "created", without which later ones respond with 404. So the server that
-	// has created the session must get the next request too.
 	b := g.site.browser(g.t)
-	b.url = g.site.stickyURL
 	created := b.try("POST /app")
-	marked := b.try("PUT /app?name=created&add=0")
-
-	b.url = g.site.url
 	b.user = fmt.Sprint(1 + g.site.add("names", 1)%999)
 	login := b.tryLogin(b.user)
 	g.customers = append(g.customers, &customer{browser: b})
-	return cmp.Or(
-		wantStatus(created, http.StatusCreated), wantStatus(marked, http.StatusOK), wantStatus(login, http.StatusOK))
+	return cmp.Or(wantStatus(created, http.StatusCreated), wantStatus(login, http.StatusOK))
 }
 
 func (g *group) logOut() error {

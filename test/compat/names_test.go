@@ -2,10 +2,12 @@ package compat
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/types"
+	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
@@ -31,16 +33,24 @@ func TestNamesOfReleasesRemain(t *testing.T) {
 	current.addSettings(t)
 	current.addRoutes(t)
 	current.addSource(t)
+	checked := 0
 	forEachRelease(t, func(t *testing.T, dir string) {
 		lines := slices.Sorted(maps.Keys(current))
 		check(t, os.WriteFile(filepath.Join(dir, "names.txt"), []byte(strings.Join(lines, "\n")+"\n"), 0o644))
 	}, func(t *testing.T, dir string) {
+		if _, err := os.Stat(filepath.Join(dir, "names.txt")); errors.Is(err, fs.ErrNotExist) {
+			return // only this release's data must still open
+		}
 		for line := range strings.Lines(read(t, dir, "names.txt")) {
+			checked++
 			if name := withoutParameterNames(strings.TrimSpace(line)); !current[name] {
 				t.Errorf("%s is gone, want it kept: see docs/reference/compatibility.md", name)
 			}
 		}
 	})
+	if checked == 0 {
+		t.Error("found no names.txt, want that of the latest release")
+	}
 }
 
 // names is a set of lines of names.txt.

@@ -161,6 +161,7 @@ func TestHelmRejectsInvalidValues(t *testing.T) {
 		{"image: {tag: '1.0'}", "image.repository is not set"},
 		{"replicas: 5", "replicas"},
 		{"replicaCount: null", "replicaCount"},
+		{"checkSettings: null", "checkSettings"},
 		{"persistence: {storageClas: fast}", "storageClas"},
 		{"serviceMonitor: {enabled: 'false'}", "boolean"},
 		{"bootstrap: {expect: 0}", "expect"},
@@ -239,7 +240,6 @@ func TestHelmChecksSettings(t *testing.T) {
 	for _, c := range []struct{ values, want string }{
 		{typo, "session.idel"},
 		{typo + "existingSecret: mine", "session.idel"},
-		{typo + "checkSettings: null", "session.idel"},
 		{typo + "checkSettings: false", passes},
 		{"settings: {session.idle: soon}", "session.idle"},
 		{"extraEnv: [{name: KLATCH_SESSION_IDEL, value: 2h}]", "KLATCH_SESSION_IDEL"},

@@ -271,16 +271,15 @@ func (p *page) runWithCheckout(script string) {
 }
 
 // installPython runs the block that installs the client. There is no network here, so the dependencies come from
-// make tools. The checkout has the build directory that installing 0.1.0 leaves, which must not be installed again.
+// make tools.
 func (p *page) installPython() {
 	p.sh(fmt.Sprintf("cp -r '%s/clients/python' ../client", p.root))
-	p.sh("install -D /dev/null ../client/build/lib/klatch_django/__init__.py")
 	p.sh(fmt.Sprintf("export PATH='%s/bin/python/bin':$PATH", p.root))
 	p.sh(`export PYTHONPATH=$(python -c 'import site; print(site.getsitepackages(["'$PWD'/packages"])[0])')`)
 	setup := p.replace(p.next("sh"), "python3 -m venv .venv && . .venv/bin/activate\n", "")
 	setup = p.replace(setup, "pip install", "pip install --no-index --no-build-isolation --prefix packages")
 	p.run(p.replace(setup, "/path/to/klatch/clients/python", "../client"))
-	p.sh(`ls "$PYTHONPATH" && test -d "$PYTHONPATH/klatch" && test ! -e "$PYTHONPATH/klatch_django"`)
+	p.sh(`ls "$PYTHONPATH" && test -d "$PYTHONPATH/klatch"`)
 }
 
 func TestQuickStartJava(t *testing.T) {

@@ -51,8 +51,7 @@ spec:
       configMap: {name: {{ include "klatch.fullname" . }}-check}
 {{- end }}
 
-{{- /* The value is absent in an upgrade from 0.1.0 with --reuse-values. */}}
-{{- if ne (toString .Values.checkSettings) "false" }}
+{{- if .Values.checkSettings }}
 {{- $name := printf "%s-check" (include "klatch.fullname" .) }}
 apiVersion: v1
 kind: ConfigMap
