@@ -46,12 +46,9 @@
   <exclude-pattern>.*/main/java/klatch/client/TraceContext.java</exclude-pattern>
   <exclude-pattern>.*/main/java/klatch/client/Tracing.java</exclude-pattern>
   <exclude-pattern>.*/main/java/klatch/client/package-info.java</exclude-pattern>
-  <exclude-pattern>.*/main/java/klatch/common/ClusterLock.java</exclude-pattern>
   <exclude-pattern>.*/main/java/klatch/common/Compression.java</exclude-pattern>
-  <exclude-pattern>.*/main/java/klatch/common/Credentials.java</exclude-pattern>
   <exclude-pattern>.*/main/java/klatch/common/Deserializer.java</exclude-pattern>
   <exclude-pattern>.*/main/java/klatch/common/Group.java</exclude-pattern>
-  <exclude-pattern>.*/main/java/klatch/common/Identity.java</exclude-pattern>
   <exclude-pattern>.*/main/java/klatch/common/Key.java</exclude-pattern>
   <exclude-pattern>.*/main/java/klatch/common/ListenerQueue.java</exclude-pattern>
   <exclude-pattern>.*/main/java/klatch/common/Names.java</exclude-pattern>
@@ -64,6 +61,8 @@
   <exclude-pattern>.*/main/java/klatch/servlet/PathPrefixes.java</exclude-pattern>
   <exclude-pattern>.*/main/java/klatch/servlet/Requests.java</exclude-pattern>
   <exclude-pattern>.*/main/java/klatch/servlet/SessionLock.java</exclude-pattern>
+  <exclude-pattern>.*/main/java/klatch/session/ClusterLock.java</exclude-pattern>
+  <exclude-pattern>.*/main/java/klatch/session/Credentials.java</exclude-pattern>
   <exclude-pattern>.*/main/java/klatch/spring/Actuator.java</exclude-pattern>
   <exclude-pattern>.*/main/java/klatch/spring/AotCheck.java</exclude-pattern>
   <exclude-pattern>.*/main/java/klatch/spring/HashingRegistry.java</exclude-pattern>

@@ -129,10 +129,12 @@ public final class Snapshot {
 
     /**
      * Adds the response's status. If the save loses, the node decides from that and the method whether the request is
-     * still served, or gets 409.
+     * still served, or gets 409. The status 0 means that it is not known yet, and is left out.
      */
     public Snapshot withStatus(int status) {
-        fields.put("status", status);
+        if (status != 0) {
+            fields.put("status", status);
+        }
         return this;
     }
 }

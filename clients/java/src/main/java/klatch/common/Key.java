@@ -6,7 +6,6 @@ import java.security.MessageDigest;
 import java.security.NoSuchAlgorithmException;
 import java.util.Arrays;
 import java.util.Base64;
-import klatch.client.Call;
 
 /**
  * The three names of one session:
@@ -28,6 +27,11 @@ public final class Key {
         this.cookie = cookie;
         this.secret = secret;
         this.id = id;
+    }
+
+    /** Returns the key of a session of which only the {@link #id} is known. */
+    public static Key ofHash(String id) {
+        return new Key(id, null, id);
     }
 
     public static String hash(String text) {
@@ -81,18 +85,5 @@ public final class Key {
     /** Reports whether a text has the form of an {@link #id}. */
     public static boolean isHash(String text) {
         return text.matches("[\\w-]{27}");
-    }
-
-    /**
-     * Returns a call that reads the session without counting as the visitor's activity. "?passive" keeps the call from
-     * restarting the idle timeout.
-     *
-     * <p>The call also names the session by its {@link #id}, because the node takes any read with the secret for a
-     * visit. A guest who has come only once would then count as having returned, and the node could no longer expire
-     * that session early to free space.
-     */
-    public Call inspection(String moreParameters) {
-        return new Call("GET /v1/sessions/" + id + "?passive" + moreParameters, null)
-                .affinity(secret == null ? id : secret);
     }
 }

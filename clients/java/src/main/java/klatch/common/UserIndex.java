@@ -56,7 +56,7 @@ public final class UserIndex {
     /**
      * Ends all of the user's sessions and remember-me cookies.
      *
-     * @param proof the {@link Credentials#proof} of the calling request, or null
+     * @param proof the Klatch-Proof header of the calling request, or null
      */
     public void revoke(String user, String proof) {
         if (!knowsUsers()) {

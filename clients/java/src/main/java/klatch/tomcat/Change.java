@@ -10,14 +10,13 @@ import java.util.Map;
 import java.util.Set;
 import java.util.stream.Collectors;
 import klatch.common.Group;
-import klatch.common.Identity;
 import klatch.common.Names;
 import klatch.common.Revision;
 import klatch.common.UserAttributes;
+import klatch.session.Write;
 
 /** The body of one call that creates, saves or rotates a session. It is built under {@link KlatchSession#lock}. */
-final class Change {
-    final Map<String, Object> fields = new HashMap<>();
+final class Change extends Write {
     /**
      * What the call writes, by attribute name. Each entry is a value in its stored form, the serialized bytes of a
      * {@link Group} of linked attributes, or {@link Attribute#REMOVED} for a deletion.
@@ -34,17 +33,12 @@ final class Change {
      */
     final Map<String, Object> outdated = new HashMap<>();
 
-    final String previousUser;
-    /** The session's user after this call, or "" for a guest. */
-    final String user;
-
     Change(KlatchManager manager, View view, Collection<Attribute> changed) {
+        super(view.state.storedKey, view.state.key, view.state.user, userAfter(manager.users, view.state, changed));
         State state = view.state;
-        previousUser = state.user;
-        user = userAfter(manager.users, state, changed);
-
-        boolean rotatesGuest = view.exchange != null && view.exchange.credentials.rotatesGuest();
-        fields.putAll(Identity.fields(state.storedKey, state.key, previousUser, user, rotatesGuest));
+        after = state.newest();
+        waits = false; // see StoredSession.saveAfterWaiting
+        passive = view.exchange == null;
         if (state.hasNewKey()) {
             put(Names.TIMEOUT, state.attribute(Names.TIMEOUT).encoded);
         }
@@ -84,11 +78,6 @@ final class Change {
                 .limit(3)
                 .map(name -> "\"" + name + "\" (" + sizes.get(name) / 1024 + " KiB)")
                 .collect(Collectors.joining(", ", "[", "]"));
-    }
-
-    /** Reports whether the previous user is logged out, or replaced by another. */
-    boolean endsLogin() {
-        return Identity.endsLogin(previousUser, user);
     }
 
     private void deleteReplacedStreams(State state, Collection<Attribute> changed) {

@@ -14,18 +14,18 @@ import java.util.Set;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
-import klatch.client.Call;
+import java.util.function.Supplier;
 import klatch.client.KlatchException;
 import klatch.client.Reply;
+import klatch.client.Snapshot;
 import klatch.client.TraceContext;
-import klatch.common.Credentials;
 import klatch.common.Key;
 import klatch.common.Revision;
 import klatch.servlet.RememberedDevice;
 import klatch.servlet.Requests;
 import klatch.servlet.SessionLock;
+import klatch.session.WebRequest;
 import org.apache.catalina.Session;
-import org.apache.catalina.connector.Connector;
 import org.apache.catalina.connector.Request;
 import org.apache.catalina.connector.Response;
 import org.apache.coyote.ActionCode;
@@ -34,11 +34,10 @@ import org.apache.coyote.ActionCode;
  * One HTTP request and its response. An Exchange loads the session before the application runs, and saves the session
  * before the browser can see the response.
  */
-final class Exchange implements AsyncListener {
+final class Exchange extends WebRequest implements AsyncListener {
     private static final ThreadLocal<Exchange> CURRENT = new ThreadLocal<>();
 
     final KlatchManager manager;
-    final Credentials credentials = new Credentials();
     /**
      * Whether requestUriIgnorePattern matches the request. Such a request runs without the browser's session. If it
      * starts a session, that session ends with the request.
@@ -188,7 +187,7 @@ final class Exchange implements AsyncListener {
         KlatchSession session = stored.session;
         if (!stored.load(cookies.version(), locksPath) || endIfUnreadable()) {
             credentials.requestedKey = Objects.requireNonNullElse(credentials.requestedKey, key);
-            replacedByLogin |= stored.replaced;
+            replacedByLogin |= stored.remote.replaced;
             stored.close(false);
             stored = null;
             manager.listeners.foundMissing(session, key);
@@ -295,22 +294,32 @@ final class Exchange implements AsyncListener {
         return request.getAsyncContextInternal() != null && !isCommitted() && !isRecycled();
     }
 
-    boolean isCommitted() {
+    @Override
+    public boolean isCommitted() {
         return closed || response.isCommitted();
     }
 
-    String method() {
+    @Override
+    public String method() {
         // Prefer the Request's current method to the one noted at the start: after a FORM login, Tomcat turns a GET
         // into the POST that the login had interrupted. But once this request has ended, the Request may be reused.
         return closed || isRecycled() ? method : request.getMethod();
     }
 
-    String route() {
-        return closed || isRecycled() ? path : Requests.routeOf(request, path);
+    @Override
+    public Snapshot describe(Snapshot snapshot) {
+        String route = closed || isRecycled() ? path : Requests.routeOf(request, path);
+        return snapshot.withRequest(manager.framework, method(), route);
     }
 
-    Connector connector() {
-        return request.getConnector();
+    @Override
+    public boolean limitsWaiting() {
+        return true;
+    }
+
+    @Override
+    public Reply await(Supplier<Reply> call, Reply refusal) {
+        return manager.lockWaiters.await(request.getConnector(), call, refusal);
     }
 
     int status() {
@@ -340,7 +349,7 @@ final class Exchange implements AsyncListener {
         if (stored == null || stored.view.state.storedKey == null || stored.isEndedByRequest()) {
             return false;
         }
-        boolean acquires = !stored.hasLock();
+        boolean acquires = !stored.remote.hasLock();
         runForBlock(() -> {
             if (!hasSession() || stored.hasLostLock()) {
                 throw new KlatchException(409, "The request has lost its session, or the session's lock", null);
@@ -368,7 +377,7 @@ final class Exchange implements AsyncListener {
 
     /** Saves a block's changes, and releases the lock if the block has acquired it. */
     void afterBlock(boolean acquired) {
-        if (stored == null || !stored.hasLock()) {
+        if (stored == null || !stored.remote.hasLock()) {
             return;
         }
         runForBlock(() -> {
@@ -405,7 +414,7 @@ final class Exchange implements AsyncListener {
 
     /** Releases the lock of a request that has failed, and so will save nothing more. */
     private void abandonLock() {
-        if (stored != null && stored.hasLock()) {
+        if (stored != null && stored.remote.hasLock()) {
             stored.discard();
             stored.unlock();
         }
@@ -421,7 +430,7 @@ final class Exchange implements AsyncListener {
         } else if (failure != null) {
             response.getCoyoteResponse().reset();
             hook.replaceBody(beginFailurePage());
-        } else if (stored != null && stored.hasLock() && Requests.isStreamOrDownload(response)) {
+        } else if (stored != null && stored.remote.hasLock() && Requests.isStreamOrDownload(response)) {
             blocks.whenIdle(this::unlockStream);
         }
     }
@@ -462,7 +471,7 @@ final class Exchange implements AsyncListener {
             return;
         }
         response.getHeaders("Set-Cookie").stream().filter(device::isSetBy).forEach(device::set);
-        if (stored != null && (stored.lostPage || stored.replaced)) {
+        if (stored != null && (stored.remote.lostPage || stored.remote.replaced)) {
             return;
         }
         String note = device.link(hasSession() ? stored.view.state.storedKey : null, storedUser(), credentials.proof);
@@ -500,7 +509,7 @@ final class Exchange implements AsyncListener {
     }
 
     private void setCookies() {
-        if (ignored || (stored != null && stored.lostPage)) {
+        if (ignored || (stored != null && stored.remote.lostPage)) {
             cookies.withhold();
         } else if (!hasSession()) {
             if (credentials.deletedKey != null
@@ -513,7 +522,7 @@ final class Exchange implements AsyncListener {
                 // login's cookie.
                 cookies.withhold();
             }
-        } else if (!stored.replaced) {
+        } else if (!stored.remote.replaced) {
             Key key = stored.view.state.key;
             boolean rerouted = manager.getJvmRoute() != null && !key.cookie().equals(request.getRequestedSessionId());
             if (rerouted && key.equals(credentials.requestedKey) && isStillCurrent(key)) {
@@ -535,9 +544,8 @@ final class Exchange implements AsyncListener {
      */
     private boolean isStillCurrent(Key key) {
         try {
-            Reply reply = manager.client.send(new Call("GET /v1/session?passive", key.secret()));
-            Revision latest = Revision.of(reply.orThrow());
-            return !latest.isReplaced() && latest.text("user").equals(stored.view.state.user);
+            Revision latest = manager.engine.outsideRequest().peek(key, false);
+            return latest != null && !latest.isReplaced() && latest.text("user").equals(stored.view.state.user);
         } catch (KlatchException e) {
             return false; // leave the cookie alone; a later request can rewrite the route
         }
@@ -588,7 +596,7 @@ final class Exchange implements AsyncListener {
         if (failure == null) {
             return;
         }
-        manager.report(failure);
+        manager.engine.report(failure);
         if (hook.hasReplacedBody()) {
             response.setSuspended(true); // drops what is left in the buffers
         } else if (response.isCommitted()) {

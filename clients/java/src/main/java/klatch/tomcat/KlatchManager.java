@@ -1,21 +1,19 @@
 package klatch.tomcat;
 
 import java.lang.System.Logger.Level;
-import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Objects;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
+import java.util.function.Supplier;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import klatch.client.Client;
 import klatch.client.ClientHealth;
 import klatch.client.ClientSettings;
-import klatch.client.ConflictLog;
 import klatch.client.KlatchException;
 import klatch.client.TraceContext;
-import klatch.common.ClusterLock;
 import klatch.common.Deserializer;
 import klatch.common.Key;
 import klatch.common.KnownIds;
@@ -25,6 +23,7 @@ import klatch.common.UserIndex;
 import klatch.common.Warnings;
 import klatch.servlet.PathPrefixes;
 import klatch.servlet.RememberCookies;
+import klatch.session.Engine;
 import org.apache.catalina.Container;
 import org.apache.catalina.LifecycleException;
 import org.apache.catalina.LifecycleState;
@@ -48,7 +47,6 @@ import org.apache.tomcat.util.threads.TaskThreadFactory;
  * The manager installs its own valve. Its statistics cover only the sessions that this server has cached.
  */
 public final class KlatchManager extends ManagerBase {
-    private static final int MAX_DRAWS = 16;
     private static final Pattern COOKIE = Pattern.compile("([0-9A-F]{32,100})([^.]*)(\\..*)?");
     private static final int TIMER_THREADS = 8;
 
@@ -79,9 +77,6 @@ public final class KlatchManager extends ManagerBase {
     /** The application's name while the manager runs, and otherwise null. */
     private volatile String claimedName;
 
-    /** How long a request may hold its session's lock. Only tests change it. */
-    volatile Duration maxLockTime = ClusterLock.MAX_TIME;
-
     Client client;
     Decoder decoder;
     boolean ignoresUnreadable;
@@ -89,7 +84,7 @@ public final class KlatchManager extends ManagerBase {
     UserIndex userIndex;
     RememberCookies rememberCookies;
     Warnings warnings;
-    ConflictLog conflicts;
+    Engine engine;
     CommitHook.Fields responseFields;
     Listeners listeners;
     ScheduledThreadPoolExecutor timers;
@@ -259,10 +254,11 @@ public final class KlatchManager extends ManagerBase {
         rememberCookies = new RememberCookies(client, claimedName, loader, warnings);
         Container host = getContext().getParent();
         secretSuffix = "-" + Key.hash(claimedName);
-        listeners = new Listeners(this, "tomcat" + secretSuffix);
         timers = new ScheduledThreadPoolExecutor(
                 TIMER_THREADS, new TaskThreadFactory("klatch-session-", true, Thread.NORM_PRIORITY));
         timers.setRemoveOnCancelPolicy(true);
+        engine = new Engine(() -> client, this::logForClient, warnings, timers, "tomcat" + secretSuffix);
+        listeners = new Listeners(this);
         timers.scheduleWithFixedDelay(
                 listeners::checkWebSockets, WebSockets.CHECK_SECONDS, WebSockets.CHECK_SECONDS, TimeUnit.SECONDS);
         jmx = new HealthRegistration(getContext(), client);
@@ -308,7 +304,6 @@ public final class KlatchManager extends ManagerBase {
             throw new IllegalArgumentException("requestUriIgnorePattern: " + e.getMessage(), e);
         }
         responseFields = new CommitHook.Fields(org.apache.coyote.Response.class);
-        conflicts = new ConflictLog(this::logForClient, System::nanoTime);
         warnings = new Warnings((level, text, cause) -> getContext().getLogger().warn(text));
         if (WebSockets.hasUnknownCloser()) {
             warnings.unknownWebSockets();
@@ -455,18 +450,6 @@ public final class KlatchManager extends ManagerBase {
     }
 
     /**
-     * Logs a failure. An outage or a conflict is logged only at the level DEBUG, because the client already reports
-     * those in separate, rate-limited messages.
-     */
-    void report(KlatchException e) {
-        if (e.isLogged()) {
-            getContext().getLogger().debug(e.getMessage(), e.getCause());
-        } else {
-            getContext().getLogger().warn(e.getMessage(), e.getCause());
-        }
-    }
-
-    /**
      * Returns the key for a session cookie's value, or null if the value is malformed or another application's. The
      * value may end in any server's jvmRoute; the key's cookie gets this server's instead.
      */
@@ -480,19 +463,11 @@ public final class KlatchManager extends ManagerBase {
         return new Key(ownRoute == null ? secret : secret + "." + ownRoute, secret, Key.hash(secret));
     }
 
-    /**
-     * Returns a random key for a new session, or for a change of a session's ID. A store such as Couchbase has several
-     * database servers, and the key decides which of them holds the session. If that database server is down, the
-     * method draws another key, up to {@link #MAX_DRAWS} in all.
-     */
+    /** Returns a random key for a new session, or for a change of a session's ID. */
     private Key newKey() {
-        for (int draws = 1; ; draws++) {
-            Key key = keyOf(generateSessionId().split("\\.")[0] + secretSuffix);
-            boolean temporary = Exchange.current() != null && Exchange.current().ignored;
-            if (temporary || draws == MAX_DRAWS || client.canStore(key.secret())) {
-                return key;
-            }
-        }
+        Supplier<Key> random = () -> keyOf(generateSessionId().split("\\.")[0] + secretSuffix);
+        boolean temporary = Exchange.current() != null && Exchange.current().ignored;
+        return temporary ? random.get() : engine.drawKey(random);
     }
 
     boolean ignores(String uri) {

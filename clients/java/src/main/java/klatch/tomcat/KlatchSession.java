@@ -22,14 +22,14 @@ import java.util.function.BiConsumer;
 import java.util.function.Predicate;
 import java.util.function.Supplier;
 import java.util.stream.Stream;
-import klatch.client.Call;
 import klatch.client.KlatchException;
 import klatch.client.Reply;
-import klatch.common.Credentials;
 import klatch.common.Key;
 import klatch.common.Names;
 import klatch.common.Revision;
 import klatch.common.Values;
+import klatch.session.RemoteSession;
+import klatch.session.WebRequest;
 import org.apache.catalina.authenticator.Constants;
 import org.apache.catalina.session.StandardSession;
 import org.apache.catalina.session.StandardSessionFacade;
@@ -441,14 +441,8 @@ final class KlatchSession extends StandardSession {
     @Override
     public long getIdleTimeInternal() {
         Key stored = views.state.storedKey;
-        if (stored == null) {
-            return localIdleMillis();
-        }
-        Reply reply = klatch.client.send(stored.inspection("&consistency=latest"));
-        if (reply.isGone()) {
-            return localIdleMillis();
-        }
-        return Math.min(localIdleMillis(), Revision.of(reply.orThrow()).minIdleMillis());
+        Revision latest = stored == null ? null : klatch.engine.outsideRequest().inspect(stored);
+        return latest == null ? localIdleMillis() : Math.min(localIdleMillis(), latest.minIdleMillis());
     }
 
     @Override
@@ -584,13 +578,9 @@ final class KlatchSession extends StandardSession {
         boolean own = caller != null
                 && (caller.exchange == Exchange.current()
                         || (Exchange.current() == null && caller.exchange.isPendingAsync()));
-        Credentials credentials = own ? caller.exchange.credentials : new Credentials();
+        var remote = new RemoteSession(klatch.engine, own ? caller.exchange : new WebRequest());
         try {
-            var call = new Call("DELETE /v1/session?handled", state.storedKey.secret());
-            Reply reply = klatch.client.send(
-                    call.header("Klatch-Proof", credentials.proof).logout());
-            credentials.deletedKey = state.storedKey;
-            return reply.isGone() ? reply : reply.orThrow();
+            return remote.delete(state.storedKey, true, false);
         } catch (KlatchException e) {
             if (Exchange.current() != null) {
                 Exchange.current().fail(e);

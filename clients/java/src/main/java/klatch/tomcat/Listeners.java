@@ -59,9 +59,9 @@ final class Listeners {
      */
     private int lastChecked;
 
-    Listeners(KlatchManager manager, String name) {
+    Listeners(KlatchManager manager) {
         this.manager = manager;
-        queue = new ListenerQueue(call -> manager.client.send(call), name, manager::report);
+        queue = manager.engine.queue;
     }
 
     static Stream<Object> declaredIn(Context context) {
@@ -171,7 +171,7 @@ final class Listeners {
             }
             return true;
         } catch (KlatchException e) {
-            manager.report(e);
+            manager.engine.report(e);
             return false;
         }
     }
@@ -210,7 +210,7 @@ final class Listeners {
                 ListenerQueue.claimsOf(batch).forEach(claim -> deliver(claim, byId));
             } while (batch.get("more").equals(true) && System.nanoTime() - lastPoll < POLL_NANOS);
         } catch (KlatchException e) {
-            manager.report(e);
+            manager.engine.report(e);
         }
     }
 
@@ -240,7 +240,7 @@ final class Listeners {
         KlatchSession known = byId.get(id);
         boolean inMemory = known != null && known.key().id().equals(id);
         if (!inMemory || !deliverTo(known, last)) {
-            Key key = inMemory ? known.key() : new Key(id, null, id);
+            Key key = inMemory ? known.key() : Key.ofHash(id);
             deliverTo(new KlatchSession(manager, new State(key, null)), last);
         }
         queue.acknowledge((String) claim.get("receipt"));

@@ -3,6 +3,7 @@ package klatch.tomcat;
 import java.util.concurrent.Executor;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicLong;
+import java.util.function.Supplier;
 import org.apache.catalina.connector.Connector;
 import org.apache.tomcat.util.threads.ResizableExecutor;
 import org.apache.tomcat.util.threads.ThreadPoolExecutor;
@@ -29,14 +30,15 @@ final class LockWaiters {
         this.manager = manager;
     }
 
-    /**
-     * Reports whether one more request on the given connector may wait for a lock. If the result is true, the request
-     * is counted, and the caller must call {@link #remove} after the wait.
-     */
-    boolean tryAdd(Connector connector) {
+    /** Makes a call that waits for a lock. If too many requests are waiting already, it returns the refusal. */
+    <T> T await(Connector connector, Supplier<T> call, T refusal) {
         int limit = limitFor(connector);
         if (count.getAndUpdate(waiting -> waiting < limit ? waiting + 1 : waiting) < limit) {
-            return true;
+            try {
+                return call.get();
+            } finally {
+                count.decrementAndGet();
+            }
         }
         if (refusals.getAndIncrement() == 0) {
             String message =
@@ -44,11 +46,7 @@ final class LockWaiters {
                             + " locked fail at once. List slow requests in noLockPaths, or raise Tomcat's maxThreads";
             manager.getContext().getLogger().warn(String.format(message, limit));
         }
-        return false;
-    }
-
-    void remove() {
-        count.decrementAndGet();
+        return refusal;
     }
 
     /** Returns how many requests have not been allowed to wait so far. */

@@ -92,7 +92,7 @@ final class SessionCache {
         try {
             stored.load(0, false);
         } catch (KlatchException e) {
-            manager.report(e);
+            manager.engine.report(e);
         } finally {
             stored.close(false);
         }
@@ -114,7 +114,7 @@ final class SessionCache {
             manager.runInApplication(() -> stored.flush(allObjects));
             return true;
         } catch (KlatchException e) {
-            manager.report(e);
+            manager.engine.report(e);
             return e.getStatus() != 503;
         } finally {
             stored.close(false);

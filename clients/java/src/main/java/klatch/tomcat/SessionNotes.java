@@ -3,13 +3,13 @@ package klatch.tomcat;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
-import klatch.client.Call;
-import klatch.client.Reply;
 import klatch.common.Key;
 import klatch.common.Names;
+import klatch.common.Revision;
 import klatch.common.UserAliases;
 import klatch.servlet.RememberCookies;
 import klatch.servlet.RememberedDevice;
+import klatch.session.Write;
 import org.apache.catalina.Session;
 
 /**
@@ -115,9 +115,8 @@ public final class SessionNotes {
     }
 
     private Map<String, Object> attributesOf(String id) {
-        var call = new Call("GET /v1/sessions/" + id + "?passive&consistency=latest", null);
-        Reply reply = manager.client.send(call.affinity(id));
-        return reply.isGone() ? Map.of() : Reply.object(reply.orThrow().json().get("attributes"));
+        Revision latest = manager.engine.outsideRequest().inspect(Key.ofHash(id));
+        return latest == null ? Map.of() : latest.wire();
     }
 
     /**
@@ -125,12 +124,9 @@ public final class SessionNotes {
      * If the session has ended, nothing is saved.
      */
     public void store(String id, String name, String value) {
-        var call = new Call("POST /v1/sessions/" + id + "/save?passive&confirm", null)
-                .change(Map.of(), Map.of(Names.INTERNAL + qualify(name), value));
-        Reply reply = manager.client.send(call.affinity(id));
-        if (!reply.isGone()) {
-            reply.orThrow();
-        }
+        Write note = Write.note(id, Names.INTERNAL + qualify(name), value);
+        note.confirms = true;
+        manager.engine.outsideRequest().store(note);
     }
 
     private String qualify(String name) {

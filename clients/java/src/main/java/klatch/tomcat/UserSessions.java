@@ -5,7 +5,6 @@ import java.time.Instant;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
-import klatch.client.Call;
 import klatch.client.KlatchException;
 import klatch.common.Key;
 import klatch.common.UserIndex;
@@ -65,8 +64,7 @@ public final class UserSessions {
         if (list(user).stream().noneMatch(session -> session.getId().equals(id))) {
             return false;
         }
-        var call = new Call("DELETE /v1/sessions/" + id + "?confirm", null);
-        manager.client.send(call.affinity(user).logout()).orThrow();
+        manager.engine.outsideRequest().delete(Key.ofHash(id), false, true).orThrow();
         return true;
     }
 

@@ -82,7 +82,7 @@ final class VaadinLocks implements AutoCloseable {
                 call(session, "unlock");
             }
         } catch (KlatchException e) {
-            manager.report(e);
+            manager.engine.report(e);
         } finally {
             Exchange.setCurrent(exchange);
         }

@@ -13,7 +13,8 @@
  *   <li>The request's {@code View} knows which attributes it has used, and so which changes it must save. It also names
  *       the stages of a request, and the states of its lock.
  *   <li>The request's {@code History} knows what it has read and saved, which klatch needs to validate its next save.
- *   <li>The request's {@code StoredSession} makes the calls to klatch, through {@link klatch.client.Client}.
+ *   <li>The request's {@code StoredSession} and each {@code Save} connect all this to a
+ *       {@link klatch.session.RemoteSession}, which makes the calls to klatch.
  *   <li>The request's {@code LockedBlocks} runs the blocks passed to {@link klatch.servlet.SessionLock}.
  *   <li>{@code Views} lists a session's running requests. If another server changes an attribute that one of them has
  *       used, that request is <em>detached</em>: it keeps the old values in a {@code State} of its own.

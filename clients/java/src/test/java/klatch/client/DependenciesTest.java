@@ -6,7 +6,10 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import java.io.PrintWriter;
 import java.io.StringWriter;
 import java.net.URL;
+import java.nio.charset.StandardCharsets;
+import java.nio.file.Files;
 import java.nio.file.Path;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.regex.Pattern;
 import java.util.spi.ToolProvider;
@@ -30,6 +33,32 @@ class DependenciesTest {
         for (String name : List.of("klatch.servlet", "klatch.spring.session")) {
             assertTrue(otherDependencies(name).stream().noneMatch(used -> used.matches(".*(tomcat|catalina).*")), name);
         }
+    }
+
+    @Test
+    void sessionEngineNeedsNoFramework() throws Exception {
+        assertEquals(List.of("klatch.client", "klatch.common"), otherDependencies("klatch.session"));
+    }
+
+    @Test
+    void adaptersLeaveTheirCallsToTheSessionEngine() throws Exception {
+        assertTrue(classesWithCalls("klatch/session").contains("RemoteSession.class"), "the search finds no call");
+        assertEquals(List.of(), classesWithCalls("klatch/tomcat"));
+        assertEquals(List.of(), classesWithCalls("klatch/spring"));
+    }
+
+    /** Returns the classes below a folder that call a method with a Call, as Client.send is. */
+    private static List<String> classesWithCalls(String folder) throws Exception {
+        URL classes = Client.class.getProtectionDomain().getCodeSource().getLocation();
+        var found = new ArrayList<String>();
+        try (var files = Files.walk(Path.of(classes.toURI()).resolve(folder))) {
+            for (Path file : files.filter(Files::isRegularFile).toList()) {
+                if (Files.readString(file, StandardCharsets.ISO_8859_1).contains("Lklatch/client/Call;")) {
+                    found.add(file.getFileName().toString());
+                }
+            }
+        }
+        return found;
     }
 
     @Test

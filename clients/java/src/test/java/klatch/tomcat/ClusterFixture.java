@@ -109,7 +109,7 @@ abstract class ClusterFixture {
     @BeforeEach
     void resetRateLimits() {
         for (KlatchManager manager : List.of(a.manager, b.manager)) {
-            manager.conflicts = new ConflictLog(manager::logForClient, System::nanoTime);
+            manager.engine.conflicts = new ConflictLog(manager::logForClient, System::nanoTime);
         }
     }
 

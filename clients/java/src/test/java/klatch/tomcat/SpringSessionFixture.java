@@ -31,6 +31,7 @@ import java.util.concurrent.CyclicBarrier;
 import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.stream.Stream;
+import klatch.client.Call;
 import klatch.client.Client;
 import klatch.client.FakeCluster;
 import klatch.client.Reply;
@@ -555,7 +556,7 @@ abstract class SpringSessionFixture extends ClusterFixture {
     private static Object storedForm(String id, String name) {
         String hash = Key.hash(Key.hash("shop\0" + id));
         try (Client client = client(node, 10)) {
-            Reply reply = client.send(new Key(id, null, hash).inspection(""));
+            Reply reply = client.send(new Call("GET /v1/sessions/" + hash + "?passive", null));
             return Objects.requireNonNull(Revision.of(reply.orThrow()).wire().get(name));
         }
     }

@@ -7,7 +7,6 @@ import java.util.concurrent.TimeUnit;
 import java.util.stream.Stream;
 import klatch.client.KlatchException;
 import klatch.client.Reply;
-import klatch.common.Key;
 import klatch.common.ListenerQueue;
 import klatch.common.Revision;
 import org.springframework.context.ApplicationEvent;
@@ -38,7 +37,7 @@ final class Events {
     Events(Sessions sessions, AbstractApplicationContext context) {
         this.sessions = sessions;
         this.context = context;
-        queue = new ListenerQueue(sessions.client::send, "spring-" + Key.hash(sessions.application), sessions::report);
+        queue = sessions.engine.queue;
     }
 
     /**
@@ -96,7 +95,7 @@ final class Events {
                 more = claim(Map.of()).get("more").equals(true);
             }
         } catch (KlatchException e) {
-            sessions.report(e);
+            sessions.engine.report(e);
         } catch (RuntimeException | Error e) {
             // An exception that escaped would end the polling for good, without a log entry.
             Sessions.log(Level.ERROR, "klatch: cannot publish the events of ended sessions", e);

@@ -4,11 +4,11 @@ import java.time.Instant;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
-import klatch.client.Call;
 import klatch.client.KlatchException;
 import klatch.common.Names;
 import klatch.common.UserAliases;
 import klatch.common.UserAttributes;
+import klatch.session.Write;
 import org.springframework.util.Assert;
 
 /**
@@ -88,7 +88,7 @@ final class OidcLogins {
         if (!names.isEmpty() && user.isEmpty() && session.attributes.isStored(UserAttributes.SPRING)) {
             sessions.warnings.oidcLoginWithoutUser();
         }
-        if (names.isEmpty() || user.isEmpty() || session.stored.replaced || !isDue(session, user)) {
+        if (names.isEmpty() || user.isEmpty() || session.stored.remote.replaced || !isDue(session, user)) {
             return;
         }
         try {
@@ -96,14 +96,11 @@ final class OidcLogins {
             // Note the aliases' new expiry in the session, with a separate call. Using setAttribute would turn a
             // request that only reads into one that saves, and can lose a race. If the session is locked, this call
             // does not wait, and the session's next request tries again.
-            String id = session.stored.key.id();
-            Call save = new Call("POST /v1/sessions/" + id + "/save?passive", null)
-                    .change(Map.of(), Map.of(RENEWAL, renewal));
-            sessions.client.send(save.affinity(id).withoutWaiting());
+            sessions.engine.outsideRequest().offer(Write.note(session.stored.key.id(), RENEWAL, renewal));
         } catch (KlatchException e) {
             // Only log the failure, because a page that only reads must still be served while the cluster cannot write.
             // The session's next request tries the renewal again.
-            sessions.report(e);
+            sessions.engine.report(e);
         }
     }
 

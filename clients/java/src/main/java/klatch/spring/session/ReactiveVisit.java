@@ -220,7 +220,7 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
     }
 
     @Override
-    String method() {
+    public String method() {
         return exchange.getRequest().getMethod().name();
     }
 
@@ -229,12 +229,12 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
      * already true while the session is being saved, when a failed save can still replace the response's status.
      */
     @Override
-    boolean isCommitted() {
+    public boolean isCommitted() {
         return committed;
     }
 
     @Override
-    Snapshot describe(Snapshot snapshot) {
+    public Snapshot describe(Snapshot snapshot) {
         Object pattern = exchange.getAttribute(HandlerMapping.BEST_MATCHING_PATTERN_ATTRIBUTE);
         String path = exchange.getRequest().getPath().pathWithinApplication().value();
         return snapshot.withRequest("webflux", method(), Objects.toString(pattern, path));

@@ -118,7 +118,7 @@ final class ServletVisit extends Visit
     public void save(KlatchSession own) {
         finishing |= hasLock() && Requests.isStreamOrDownload(response);
         run(() -> own.stored.save(response.getStatus(), finishing && !turn.isLocked()));
-        if (!isCommitted() && !isLostPage() && !own.stored.replaced) {
+        if (!isCommitted() && !isLostPage() && !own.stored.remote.replaced) {
             run(() -> linkRememberCookie(own));
         }
         if (hasEnded() && !isCommitted()) {
@@ -286,17 +286,17 @@ final class ServletVisit extends Visit
     }
 
     @Override
-    String method() {
+    public String method() {
         return method;
     }
 
     @Override
-    boolean isCommitted() {
+    public boolean isCommitted() {
         return closed || response.isCommitted();
     }
 
     @Override
-    Snapshot describe(Snapshot snapshot) {
+    public Snapshot describe(Snapshot snapshot) {
         return snapshot.withRequest("spring-boot", method, closed ? path : Requests.routeOf(request, path));
     }
 

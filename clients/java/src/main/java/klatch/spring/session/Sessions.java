@@ -14,16 +14,14 @@ import java.util.concurrent.ThreadFactory;
 import java.util.function.Supplier;
 import klatch.client.Client;
 import klatch.client.ClientHealth;
-import klatch.client.ConflictLog;
-import klatch.client.KlatchException;
 import klatch.client.MemoryClient;
-import klatch.client.Reply;
 import klatch.common.Key;
 import klatch.common.KnownIds;
 import klatch.common.Revision;
 import klatch.common.UserAttributes;
 import klatch.common.UserIndex;
 import klatch.common.Warnings;
+import klatch.session.Engine;
 import klatch.spring.HealthSource;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
@@ -47,7 +45,6 @@ import org.springframework.util.StringUtils;
 final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
     private static final Log LOG = LogFactory.getLog(Sessions.class);
     private static final int TIMER_THREADS = 8;
-    private static final int MAX_DRAWS = 16;
     private static final List<String> USER_INDEXES = List.of(
             FindByIndexNameSessionRepository.PRINCIPAL_NAME_INDEX_NAME,
             ReactiveFindByIndexNameSessionRepository.PRINCIPAL_NAME_INDEX_NAME);
@@ -55,7 +52,6 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
     final RepositorySettings settings;
     final String application;
     final Warnings warnings = new Warnings(Sessions::log);
-    final ConflictLog conflicts = new ConflictLog(Sessions::log, System::nanoTime);
     final Codec codec;
     final SavePolicy policy;
     final UserAttributes users;
@@ -63,6 +59,7 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
 
     final KnownIds knownIds = new KnownIds();
     final Client client;
+    final Engine engine;
     final Events events;
     final OidcLogins oidcLogins;
     final ScheduledThreadPoolExecutor timers = new ScheduledThreadPoolExecutor(TIMER_THREADS, threads("klatch-timer-"));
@@ -94,6 +91,7 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
                 ? new MemoryClient(Key::hash, Sessions::log)
                 : new Client(settings.client(), Sessions::log);
         userIndex = new UserIndex(client, users, () -> UserIndex.hasSecurityFramework(loader), "klatch.user-attribute");
+        engine = new Engine(() -> client, Sessions::log, warnings, timers, "spring-" + Key.hash(application));
         events = new Events(this, (AbstractApplicationContext) context);
         oidcLogins = new OidcLogins(this);
     }
@@ -123,17 +121,12 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
     }
 
     /**
-     * Returns the key for a new, random ID. A Couchbase store spreads sessions over its servers by ID. So while one of
-     * those servers is down, a servlet request draws IDs until it finds one that belongs to a working server. WebFlux
-     * takes the first ID, because checking an ID is a call to the cluster, which would block the event loop.
+     * Returns the key for a new, random ID. WebFlux takes the first ID, because {@link Engine#drawKey} may call the
+     * cluster, which would block the event loop.
      */
     Key newKey() {
-        for (int draws = 1; ; draws++) {
-            Key key = keyOf(ids.get());
-            if (current.get() == null || draws == MAX_DRAWS || client.canStore(key.secret())) {
-                return key;
-            }
-        }
+        Supplier<Key> random = () -> keyOf(ids.get());
+        return current.get() == null ? random.get() : engine.drawKey(random);
     }
 
     KlatchSession findById(String id, Visit caller) {
@@ -160,9 +153,7 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
         if (caller != null && caller.owns(id)) {
             return caller.session.isExpired() ? null : caller.session;
         }
-        Key key = keyOf(id);
-        Revision revision = inspect(key);
-        return revision == null ? null : sessionOf(key, revision);
+        return inspect(keyOf(id));
     }
 
     private KlatchSession findByHash(String hash, Visit caller) {
@@ -170,8 +161,7 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
         if (caller != null && caller.session != null && key.equals(caller.session.stored.key)) {
             return caller.session;
         }
-        Revision revision = inspect(key);
-        return revision == null ? null : sessionOf(key, revision);
+        return inspect(key);
     }
 
     /**
@@ -180,8 +170,7 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
      * be absent, so that the application can still inspect and end the session.
      */
     KlatchSession listed(Revision revision) {
-        String hash = revision.text("id");
-        return sessionOf(new Key(hash, null, hash), revision);
+        return sessionOf(Key.ofHash(revision.text("id")), revision);
     }
 
     private KlatchSession sessionOf(Key key, Revision revision) {
@@ -191,15 +180,12 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
     }
 
     /** Reads a session of this application without restarting its idle timeout, or returns null. */
-    private Revision inspect(Key key) {
-        Reply reply = client.send(key.inspection("&consistency=latest"));
-        if (reply.isGone()) {
+    private KlatchSession inspect(Key key) {
+        Revision revision = engine.outsideRequest().inspect(key);
+        if (revision == null || revision.isReplaced()) {
             return null;
         }
-        Revision revision = Revision.of(reply.orThrow());
-        return !revision.isReplaced() && application.equals(revision.wire().get(StoredSession.APPLICATION))
-                ? revision
-                : null;
+        return application.equals(revision.wire().get(StoredSession.APPLICATION)) ? sessionOf(key, revision) : null;
     }
 
     Map<String, KlatchSession> findByIndex(String index, String user, Visit caller) {
@@ -262,14 +248,6 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
     public void close() {
         timers.shutdownNow();
         client.close();
-    }
-
-    /**
-     * Logs a failed call. An outage or a conflict is logged at the level DEBUG only, because the {@link Client} and the
-     * {@link ConflictLog} already report those, without flooding the log with an entry for each request.
-     */
-    void report(KlatchException e) {
-        log(e.isLogged() ? Level.DEBUG : Level.WARNING, e.getMessage(), e.getCause());
     }
 
     static void log(Level level, String message, Throwable cause) {

@@ -9,18 +9,20 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
+import java.util.function.Predicate;
 import klatch.client.Call;
-import klatch.client.KlatchException;
 import klatch.client.Reply;
 import klatch.client.Snapshot;
-import klatch.common.ClusterLock;
-import klatch.common.Identity;
 import klatch.common.Key;
 import klatch.common.Names;
 import klatch.common.Revision;
+import klatch.session.Changes;
+import klatch.session.RemoteSession;
+import klatch.session.RemoteSession.Outcome;
+import klatch.session.Write;
 
 /**
- * What the cluster has stored of a {@link KlatchSession}, and the calls that load, save, lock and end that session. A
+ * What the cluster has stored of a {@link KlatchSession}, and Spring Session's rules for its {@link RemoteSession}. A
  * method that calls the cluster must run inside {@link Visit#call}, which keeps two threads of one request from calling
  * the cluster at once.
  */
@@ -45,6 +47,7 @@ final class StoredSession {
     static final List<String> BOOKKEEPING = List.of(APPLICATION, TIMEOUT, CREATED);
 
     final Visit visit;
+    final RemoteSession remote;
     /**
      * The key under which the session is stored, or null before the first save. After changeSessionId, this remains the
      * old key until a save has succeeded.
@@ -58,23 +61,12 @@ final class StoredSession {
      * stored session, and creates a new one.
      */
     volatile boolean abandoned;
-    /**
-     * Whether another request, such as a login, has changed the session's ID. If so, the browser may have the cookies
-     * for the new ID by now, and this request's response must not overwrite those cookies.
-     */
-    volatile boolean replaced;
-    /**
-     * Whether the last save has {@linkplain Reply#isLostPage lost a race} with a login, a logout or a lock. The
-     * response is still served, but must set no cookie, because the browser may have a login's cookie by now.
-     */
-    volatile boolean lostPage;
 
     /** The session's version after this request's last save, or 0 if it has saved nothing. */
     volatile long lastWrite;
 
     private final KlatchSession session;
     private final Sessions sessions;
-    private volatile ClusterLock lock;
     private volatile Duration timeout;
     /**
      * The request's writes that have lost a conflict, and that the node has therefore not saved. Spring saves several
@@ -96,6 +88,7 @@ final class StoredSession {
         this.session = session;
         this.visit = visit;
         sessions = visit.sessions;
+        remote = new RemoteSession(sessions.engine, visit);
     }
 
     /**
@@ -105,19 +98,13 @@ final class StoredSession {
      * @param exclusive whether to take the session's lock too, as on a locked path
      */
     boolean load(long after, boolean exclusive) {
-        Call call =
-                exclusive ? ClusterLock.acquisition(session.key) : new Call("GET /v1/session", session.key.secret());
-        Reply reply = send(call.after(after));
-        Revision revision = Revision.of(reply);
-        replaced = reply.isError("session-replaced") || revision.isReplaced();
-        if (replaced || reply.isGone()) {
+        Predicate<Revision> show = revision -> {
+            show(revision);
+            return true;
+        };
+        if (!remote.load(session.key, after, 0, exclusive ? this::logOverdueLock : null, show)) {
             return false;
         }
-        visit.credentials.update(reply.orThrow());
-        if (exclusive) {
-            keepLock(reply);
-        }
-        show(revision);
         if (wire.containsKey(TIMEOUT)) {
             restoreTimeout();
         }
@@ -158,14 +145,11 @@ final class StoredSession {
      * If the call fails, this request is still served, and the session's next request tries again.
      */
     private void restoreTimeout() {
-        Call call = newWrite(user, false)
-                .withoutWaiting()
-                .change(Map.of("idle", idle(timeout)), Map.of(TIMEOUT, Call.REMOVED), newSnapshot());
-        try {
-            send(call);
-        } catch (KlatchException e) {
-            sessions.report(e);
-        }
+        Write write = newWrite(session.key, user);
+        write.fields.put("idle", idle(timeout));
+        write.written = Map.of(TIMEOUT, Call.REMOVED);
+        write.snapshot = newSnapshot();
+        remote.offer(write);
     }
 
     /**
@@ -174,19 +158,10 @@ final class StoredSession {
      */
     boolean importWith(Duration remaining) {
         Map<String, Object> writes = collectWrites();
-        Map<String, Object> written = Revision.toWire(writes);
-        written.put(APPLICATION, sessions.application);
-        written.put(TIMEOUT, session.getMaxInactiveInterval().toString());
-        written.put(CREATED, session.created.toString());
-        String owner = userAfter(writes);
-        Map<String, Object> fields = fields(session.key, owner);
-        fields.put("idle", idle(remaining));
-        Reply reply = send(newWrite(owner, false).change(fields, written));
-        if (reply.isError("session-exists")) {
-            return false;
-        }
-        reply.orThrow();
-        return true;
+        Write write = writeOf(writes);
+        write.written.put(TIMEOUT, session.getMaxInactiveInterval().toString());
+        write.fields.put("idle", idle(remaining));
+        return remote.store(write);
     }
 
     /**
@@ -194,7 +169,7 @@ final class StoredSession {
      * WebFlux's event loop may use it.
      */
     Map<String, Object> collectWrites() {
-        return session.attributes.collectWrites(hasLock());
+        return session.attributes.collectWrites(remote.hasLock());
     }
 
     /** Reports whether there is anything to save. To find out, it serializes the changed attributes. */
@@ -211,7 +186,7 @@ final class StoredSession {
     }
 
     private boolean needsSave(Map<String, Object> writes) {
-        if (lostPage && key == null) {
+        if (remote.lostPage && key == null) {
             // This request has tried to create a session. The node has refused, because the visitor has just logged in
             // on another tab. If a second try succeeded, its cookie would overwrite the cookie of that login. So try
             // again only if this request itself logs a user in.
@@ -245,7 +220,7 @@ final class StoredSession {
             touch();
         }
         if (release) {
-            unlock();
+            remote.unlock();
         }
     }
 
@@ -255,13 +230,11 @@ final class StoredSession {
      * for ended sessions.
      */
     private void deleteAbandoned() {
-        if (!replaced) {
-            Reply reply = send(new Call("DELETE /v1/session", key.secret()).logout());
-            if (!reply.isGone()) {
-                reply.orThrow();
-            }
+        if (remote.replaced) {
+            remote.forgetLock();
+        } else {
+            remote.delete(key, false, false);
         }
-        forgetLock();
         visit.credentials.forgetSession();
         abandoned = false;
         key = null;
@@ -278,57 +251,78 @@ final class StoredSession {
             restoreTimeout();
         }
         session.touched = false;
-        Reply reply = send(new Call("GET /v1/sessions/" + key.id(), null).affinity(key.id()));
-        if (!reply.isGone()) {
-            reply.orThrow();
-        }
+        remote.touch(key);
     }
 
     private void write(Map<String, Object> writes, int status, boolean release) {
-        Key newKey = session.key;
-        Duration newTimeout = session.getMaxInactiveInterval();
-        boolean hasNewKey = !newKey.equals(key);
-        String newUser = userAfter(writes);
-        Map<String, Object> fields = fields(newKey, newUser);
-        Map<String, Object> written = Revision.toWire(writes);
-        if (hasNewKey || !newTimeout.equals(timeout)) {
-            fields.put("idle", idle(newTimeout));
-            written.put(TIMEOUT, Call.REMOVED);
-        }
-        if (hasNewKey) {
-            written.put(CREATED, session.created.toString());
-            written.put(APPLICATION, sessions.application);
-        }
-        if (hasNewKey && Identity.endsLogin(user, newUser)) {
-            // When a new ID comes with a logout or a change of user, the node starts an empty session. But Spring's
-            // applications expect a change of ID to keep the attributes. So send the unchanged attributes too.
-            wire.forEach(written::putIfAbsent);
-        }
-
-        Snapshot first = key == null ? creationSnapshot(newUser, status) : newSnapshot();
-        Reply reply = send(newWrite(newUser, release).change(fields, written, first));
-        if (reply.isOutdated()) {
-            reply = send(newWrite(newUser, release).change(fields, written, snapshotWithContent(status)));
-        }
-        if (!accept(reply, release)) {
+        boolean isNew = key == null;
+        Outcome outcome = remote.save(new Save(writes, status, release));
+        if (outcome != Outcome.SAVED) {
+            // If the node has ended the session, the SessionDeletedEvent comes later, when Events polls the cluster.
+            ended |= outcome == Outcome.ENDED || outcome == Outcome.GONE;
             dropped = writes;
-            if (key != null) {
+            if (!isNew) {
                 session.setMaxInactiveInterval(timeout);
             }
             return;
         }
-
-        dropped = lostWrites(writes, reply);
-        writes.keySet().removeAll(dropped.keySet());
-        written.keySet().removeAll(Revision.toWire(dropped).keySet());
-        session.attributes.saved(writes);
-        wire = Revision.apply(written, wire);
-        continueAs(newKey, newUser);
-        timeout = newTimeout;
+        if (isNew) {
+            visit.afterCall(() -> sessions.events.created(session));
+        }
         // If the session has an OpenID Connect login, the cluster has records by which a logout token finds the
         // session's user (see OidcAliases). Update those records if this save has raised the timeout or changed the
         // user.
         sessions.oidcLogins.renewIfDue(session, user);
+    }
+
+    /** Spring Session's side of one save. */
+    private final class Save implements Changes {
+        private final Duration newTimeout = session.getMaxInactiveInterval();
+        private final Map<String, Object> writes;
+        private final int status;
+        private final Write write;
+
+        Save(Map<String, Object> writes, int status, boolean release) {
+            this.writes = writes;
+            this.status = status;
+            write = writeOf(writes);
+            write.releases = release;
+        }
+
+        @Override
+        public Write prepare(boolean withContent) {
+            if (key == null) {
+                write.snapshot = Snapshot.empty(sessions.bookkeeping).withStatus(status);
+            } else {
+                write.snapshot = withContent ? snapshotWithContent(status) : newSnapshot();
+            }
+            return write;
+        }
+
+        @Override
+        public void accept(Write sent, Reply reply) {
+            Revision result = Revision.of(reply);
+            hasListener = result.text("listener") != null;
+            lastWrite = result.number("version");
+            version = reply.snapshotVersion();
+            saved = reply.savedVersion();
+            if (reply.isDroppedWhole()) {
+                return;
+            }
+            dropped = lostWrites(writes, reply);
+            writes.keySet().removeAll(dropped.keySet());
+            sent.written.keySet().removeAll(Revision.toWire(dropped).keySet());
+            session.attributes.saved(writes);
+            wire = Revision.apply(sent.written, wire);
+            key = sent.key;
+            user = sent.user;
+            timeout = newTimeout;
+        }
+
+        @Override
+        public boolean lose() {
+            return session.key.equals(key);
+        }
     }
 
     /**
@@ -345,35 +339,42 @@ final class StoredSession {
         return lost;
     }
 
-    private Map<String, Object> fields(Key newKey, String newUser) {
-        Map<String, Object> fields = Identity.fields(key, newKey, user, newUser, visit.credentials.rotatesGuest());
-        if (sessions.events.areWanted() && (!hasListener || !newKey.equals(key))) {
-            fields.put("listener", sessions.events.queue.name);
+    /** Returns the call for the given attributes, and for the request's changes of the ID, the user and the timeout. */
+    private Write writeOf(Map<String, Object> writes) {
+        Write write = newWrite(session.key, userAfter(writes));
+        write.written = Revision.toWire(writes);
+        Duration newTimeout = session.getMaxInactiveInterval();
+        if (write.hasNewKey() || !newTimeout.equals(timeout)) {
+            write.fields.put("idle", idle(newTimeout));
+            write.written.put(TIMEOUT, Call.REMOVED);
         }
-        if (fields.containsKey("keepSecret") && key.equals(visit.credentials.requestedKey)) {
-            sessions.warnings.sessionFixation();
+        if (write.hasNewKey()) {
+            write.written.put(CREATED, session.created.toString());
+            write.written.put(APPLICATION, sessions.application);
         }
-        return fields;
+        if (write.hasNewKey() && write.endsLogin()) {
+            // When a new ID comes with a logout or a change of user, the node starts an empty session. But Spring's
+            // applications expect a change of ID to keep the attributes. So send the unchanged attributes too.
+            wire.forEach(write.written::putIfAbsent);
+        }
+        if (sessions.events.areWanted() && (!hasListener || write.hasNewKey())) {
+            write.fields.put("listener", sessions.events.queue.name);
+        }
+        return write;
+    }
+
+    private Write newWrite(Key newKey, String newUser) {
+        var write = new Write(key, newKey, user, newUser);
+        write.after = Math.max(version, lastWrite);
+        if (!visit.isRequest() && !write.hasNewKey()) { // an administrator or a job changes someone else's session
+            write.confirms = true;
+            write.passive = !session.touched;
+        }
+        return write;
     }
 
     private Snapshot newSnapshot() {
-        return visit.describe(new Snapshot(version, saved, sessions.bookkeeping));
-    }
-
-    /**
-     * Returns the snapshot to send with the creation of a session, or null if none is needed. A creation needs one only
-     * if it could {@linkplain Credentials#replacesDeadCookie lose a race with a login}. The snapshot has the request's
-     * method and status, from which the node decides whether a losing request is still served.
-     */
-    private Snapshot creationSnapshot(String newUser, int status) {
-        if (!visit.credentials.replacesDeadCookie(newUser)) {
-            return null;
-        }
-        return withStatus(visit.describe(Snapshot.empty(sessions.bookkeeping)), status);
-    }
-
-    private static Snapshot withStatus(Snapshot snapshot, int status) {
-        return status == Visit.NO_STATUS ? snapshot : snapshot.withStatus(status);
+        return new Snapshot(version, saved, sessions.bookkeeping);
     }
 
     /**
@@ -384,102 +385,10 @@ final class StoredSession {
      * session.conflict=strict, for a login or rotation, and after another request's locked save, login or rotation.
      */
     private Snapshot snapshotWithContent(int status) {
-        return withStatus(
-                newSnapshot().withContent(wire, session.attributes.reads()).byAttribute(), status);
-    }
-
-    private Call newWrite(String newUser, boolean release) {
-        if (key == null) {
-            return visit.credentials.creation(session.key, newUser, visit.isRequest());
-        }
-        Call call;
-        if (!session.key.equals(key)) {
-            call = new Call("POST /v1/session/rotate" + query(release), key.secret());
-        } else if (key.secret() == null) {
-            call = new Call("POST /v1/sessions/" + key.id() + "/save" + query(release), null).affinity(key.id());
-        } else {
-            call = new Call("POST /v1/session/save" + query(release), key.secret());
-        }
-        if (Identity.endsLogin(user, newUser)) {
-            call.logout();
-        }
-        return call.header("Klatch-Lock", lock == null ? null : lock.token).after(Math.max(version, lastWrite));
-    }
-
-    private String query(boolean release) {
-        if (!visit.isRequest() && session.key.equals(key)) {
-            // An administrator or a job is changing someone else's session. That session's browser gets no version
-            // cookie for this write, so its next request could read the older state on another node. "confirm" prevents
-            // that: the node replies only when no node can serve the older state. "passive" keeps the write from
-            // restarting the idle timeout.
-            return session.touched ? "?confirm" : "?confirm&passive";
-        }
-        return lock != null && release ? "?release" : "";
-    }
-
-    /**
-     * Takes the new version from the reply to a save, and reports whether anything was saved. It throws KlatchException
-     * if the request must fail.
-     */
-    private boolean accept(Reply reply, boolean released) {
-        logConflict(reply);
-        lostPage = reply.isLostPage();
-        if (lostPage) {
-            return false;
-        }
-        if (reply.isRefused() && visit.isCommitted() && session.key.equals(key)) {
-            // The response has started, so it is too late for 409. The conflict is logged, and the response goes on.
-            return false;
-        }
-        if (reply.hasEndedSession()) {
-            // The save was a logout that the node could not store, so the node has ended the whole session instead. The
-            // SessionDeletedEvent is published later, when the class Events polls the cluster for ended sessions.
-            forget();
-            return false;
-        }
-        if (reply.isGone() && !visit.isRequest()) {
-            // Someone else's session has ended before this save. Do not throw, because that would fail the caller. For
-            // example, Ann's login exceeds maximumSessions, so Spring saves an "expired" mark in her older session. If
-            // she has just logged out of that one, her login must still succeed.
-            ended = true;
-            return false;
-        }
-        Revision result = Revision.of(reply.orThrow());
-        visit.credentials.update(reply);
-        replaced = result.isReplaced();
-        hasListener = result.text("listener") != null;
-        lastWrite = result.number("version");
-        version = reply.snapshotVersion();
-        saved = reply.savedVersion();
-        if (released) {
-            forgetLock();
-        }
-        return !reply.isDroppedWhole();
-    }
-
-    private void continueAs(Key newKey, String newUser) {
-        Key oldKey = key;
-        if (oldKey != null && !oldKey.equals(newKey) && !user.isEmpty() && hasListener) {
-            // If the user has changed along with the ID, the node has ended the old session, and has queued it for a
-            // SessionDeletedEvent. But the application has only called changeSessionId, and expects no such event. So
-            // take the old session off the queue. If the user is the same, nothing was queued, and this call has no
-            // effect.
-            sessions.events.queue.dismiss(oldKey);
-        }
-        key = newKey;
-        user = newUser;
-        if (lock != null) {
-            lock.key = newKey;
-        }
-        if (oldKey == null) {
-            visit.afterCall(() -> sessions.events.created(session));
-        }
-    }
-
-    private void logConflict(Reply reply) {
-        if (reply.warning() != null) {
-            sessions.conflicts.add(reply.warning());
-        }
+        return newSnapshot()
+                .withContent(wire, session.attributes.reads())
+                .byAttribute()
+                .withStatus(status);
     }
 
     private String userAfter(Map<String, Object> writes) {
@@ -511,24 +420,12 @@ final class StoredSession {
      */
     void delete() {
         if (key != null && !ended) {
-            String path = key.secret() == null ? "/v1/sessions/" + key.id() : "/v1/session";
-            String query = visit.isRequest() ? "?handled" : "?handled&confirm";
-            Reply reply = send(new Call("DELETE " + path + query, key.secret()).logout());
+            Reply reply = remote.delete(key, true, !visit.isRequest());
             if (!reply.isGone()) {
-                reply.orThrow();
                 visit.afterCall(() -> sessions.events.deleted(session, reply.receipt()));
             }
         }
-        forget();
-    }
-
-    /** Notes that the request has ended the session. */
-    private void forget() {
-        if (key != null && !ended) {
-            visit.credentials.deletedKey = key;
-        }
         ended = true;
-        forgetLock();
     }
 
     /**
@@ -537,7 +434,7 @@ final class StoredSession {
      * under "Locking".
      */
     boolean lock() {
-        if (key == null || ended || lock != null) {
+        if (key == null || ended || remote.hasLock()) {
             return false;
         }
         if (!session.key.equals(key) || logsOut()) {
@@ -546,9 +443,8 @@ final class StoredSession {
         if (ended) {
             return false;
         }
-        Reply reply = send(ClusterLock.acquisition(key).after(lastWrite)).orThrow();
-        keepLock(reply);
-        Revision latest = Revision.of(reply);
+        Revision latest =
+                Revision.of(remote.tryLock(key, lastWrite, this::logOverdueLock).orThrow());
         Map<String, Object> writes = collectWrites();
         if (!needsSave(writes)) {
             show(latest);
@@ -562,7 +458,7 @@ final class StoredSession {
             // conflicts without storing them, cannot include a change of user. So really save the writes now, and load
             // the result.
             save(200, false);
-            show(Revision.of(send(key.inspection("&consistency=latest")).orThrow()));
+            show(remote.loadLatest(key));
         }
         return true;
     }
@@ -574,10 +470,10 @@ final class StoredSession {
      * So other requests see those writes only together with the block's own.
      */
     private void reloadKeeping(Map<String, Object> writes, Revision latest) {
-        Snapshot snapshot = snapshotWithContent(200).dryRun();
-        Reply reply = send(newWrite(user, false).change(Map.of(), Revision.toWire(writes), snapshot));
-        logConflict(reply);
-        reply.orThrow();
+        Write write = newWrite(key, user);
+        write.written = Revision.toWire(writes);
+        write.snapshot = snapshotWithContent(200);
+        Reply reply = remote.dryRun(write);
         var kept = new HashSet<>(writes.keySet());
         kept.removeIf(name -> !reply.keeps(Names.accepted(name)));
         Duration ownTimeout = session.getMaxInactiveInterval();
@@ -589,18 +485,8 @@ final class StoredSession {
         }
     }
 
-    /**
-     * Starts renewing a lock that the request has just taken. After five minutes the lock is released. The request's
-     * later saves still send the lock's token, so the node refuses them instead of storing them without the lock.
-     */
-    private void keepLock(Reply reply) {
-        String token = (String) reply.json().get("token");
-        lock = new ClusterLock(sessions.client, Sessions::log, visit.credentials, session.key, token);
-        lock.keepAlive(
-                sessions.timers,
-                ClusterLock.MAX_TIME,
-                () -> Sessions.log(
-                        Level.ERROR, "klatch: a request has held " + session + " too long, and lost its lock", null));
+    private void logOverdueLock() {
+        Sessions.log(Level.ERROR, "klatch: a request has held " + session + " too long, and lost its lock", null);
     }
 
     /** Returns the stored session's user, or "". */
@@ -611,27 +497,5 @@ final class StoredSession {
     /** Returns a stored attribute that is a string, or null. That does not count as a read by the application. */
     String text(String name) {
         return Objects.toString(wire.get(name), null);
-    }
-
-    boolean hasLock() {
-        return lock != null;
-    }
-
-    void unlock() {
-        if (lock != null) {
-            lock.release();
-            lock = null;
-        }
-    }
-
-    private void forgetLock() {
-        if (lock != null) {
-            lock.forget();
-            lock = null;
-        }
-    }
-
-    private Reply send(Call call) {
-        return sessions.client.send(call.header("Klatch-Proof", visit.credentials.proof));
     }
 }

@@ -9,17 +9,16 @@ import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Supplier;
 import java.util.stream.Stream;
 import klatch.client.KlatchException;
-import klatch.client.Snapshot;
 import klatch.client.TraceContext;
-import klatch.common.Credentials;
 import klatch.common.Key;
+import klatch.session.WebRequest;
 
 /**
  * One HTTP request's use of its session. A real request has one of the subclasses, {@link ServletVisit} or
  * {@link ReactiveVisit}. A plain Visit stands for work on a session outside that session's own requests, as when a job
  * or an administrator changes the session. This class is thread-safe.
  */
-class Visit {
+class Visit extends WebRequest {
     /** Stands for the response's status when that is not known yet, as when a handler saves explicitly. */
     static final int NO_STATUS = 0;
 
@@ -31,7 +30,6 @@ class Visit {
     private static final int MAX_IDS = 5;
 
     final Sessions sessions;
-    final Credentials credentials = new Credentials();
     /** The last session that the request has loaded or created, or null. */
     volatile KlatchSession session;
     /**
@@ -57,30 +55,9 @@ class Visit {
         this.sessions = sessions;
     }
 
-    /** Returns the request's method, or null outside requests. */
-    String method() {
-        return null;
-    }
-
-    boolean isCommitted() {
-        return false;
-    }
-
-    /**
-     * Adds the request's method and route to a snapshot, so that the node can name them if it reports a conflict. Only
-     * the subclasses have a request, so this class adds nothing.
-     */
-    Snapshot describe(Snapshot snapshot) {
-        return snapshot;
-    }
-
     /** Returns the values of the request's cookies whose names end with {@link VersionCookie#SUFFIX}. */
     Stream<String> versionCookies() {
         return Stream.empty();
-    }
-
-    final boolean isRequest() {
-        return method() != null;
     }
 
     /**
@@ -127,7 +104,7 @@ class Visit {
     final KlatchException fail(KlatchException cause) {
         if (isRequest() && failure == null) {
             failure = cause;
-            sessions.report(cause);
+            sessions.engine.report(cause);
         }
         return cause;
     }
@@ -167,13 +144,13 @@ class Visit {
             session = found.stored.load(VersionCookie.parse(versionCookies(), key), exclusive) ? found : null;
         } finally {
             if (session == null) {
-                found.stored.unlock();
+                found.stored.remote.unlock();
             }
         }
         if (session != null || credentials.requestedKey == null) {
             credentials.requestedKey = key;
         }
-        overtaken |= found.stored.replaced;
+        overtaken |= found.stored.remote.replaced;
     }
 
     final KlatchSession create() {
@@ -198,7 +175,7 @@ class Visit {
      * served, but the browser may have a login's cookie by now.
      */
     final boolean isLostPage() {
-        return session != null && session.stored.lostPage;
+        return session != null && session.stored.remote.lostPage;
     }
 
     /**
@@ -210,7 +187,7 @@ class Visit {
     }
 
     final boolean hasLock() {
-        return session != null && session.stored.hasLock();
+        return session != null && session.stored.remote.hasLock();
     }
 
     /**
@@ -244,7 +221,7 @@ class Visit {
         calling.lock();
         try {
             if (session != null) {
-                session.stored.unlock();
+                session.stored.remote.unlock();
             }
         } finally {
             calling.unlock();
@@ -258,7 +235,9 @@ class Visit {
         }
         if (session != null && !session.isExpired() && session.stored.key != null) {
             StoredSession stored = session.stored;
-            return stored.lastWrite == 0 || stored.replaced ? null : VersionCookie.format(stored.lastWrite, stored.key);
+            return stored.lastWrite == 0 || stored.remote.replaced
+                    ? null
+                    : VersionCookie.format(stored.lastWrite, stored.key);
         }
         boolean gone = credentials.deletedKey != null || (credentials.requestedKey != null && !overtaken);
         return gone && versionCookies().findAny().isPresent() ? "" : null;

@@ -71,7 +71,7 @@ final class WebSockets {
                     .filter(socket -> gone.contains(sockets.get(socket)))
                     .forEach(WebSockets::close);
         } catch (KlatchException e) {
-            sessions.report(e);
+            sessions.engine.report(e);
         } catch (RuntimeException e) {
             // The executor never runs a periodic task again after it has thrown, and logs nothing.
             Sessions.log(Level.ERROR, "klatch: cannot check the sessions of WebSockets", e);

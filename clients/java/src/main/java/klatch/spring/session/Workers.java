@@ -69,7 +69,7 @@ final class Workers implements AutoCloseable {
     <T> Mono<T> callWaiting(StoredSession session, Supplier<T> step) {
         return Mono.defer(() -> {
             Key key = session.key;
-            return key == null || session.ended || session.hasLock()
+            return key == null || session.ended || session.remote.hasLock()
                     ? call(step)
                     : turns.take(key.id(), session.visit, MAX_WAIT, on(waiting, step));
         });

@@ -7,7 +7,7 @@
  * <ul>
  *   <li>{@code KlatchSession} is that copy. Its {@code Attributes} know what the request has read and written.
  *   <li>{@code SavePolicy} decides whether an object is saved if it was changed without a call of setAttribute.
- *   <li>The copy's {@code StoredSession} makes the calls to the cluster.
+ *   <li>The copy's {@code StoredSession} connects it to a {@link klatch.session.RemoteSession}, which calls the cluster.
  *   <li>A {@code Visit} is one request. Spring does not tell a repository which request is calling, so
  *       {@code SessionFilter} and {@code SessionManager} give Spring a separate repository for each request.
  *   <li>{@code Sessions} has what the requests share, such as the client. It also does the work when the application

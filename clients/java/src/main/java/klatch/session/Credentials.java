@@ -1,7 +1,8 @@
-package klatch.common;
+package klatch.session;
 
 import klatch.client.Call;
 import klatch.client.Reply;
+import klatch.common.Key;
 
 /**
  * What a request tells the node about its past: which session it came with, what it has read, and which session it has
@@ -64,7 +65,7 @@ public final class Credentials {
      *     unless the visitor returns. It is false outside a web request, as when sessions are imported from another
      *     store: their visitors may be away for days.
      */
-    public Call creation(Key key, String user, boolean forVisitor) {
+    Call creation(Key key, String user, boolean forVisitor) {
         Key previous = previousKey();
         if (previous != null && logsIn(user)) {
             // Send a login as a rotation of the browser's previous session, even if that session has ended. A rotation
@@ -86,7 +87,7 @@ public final class Credentials {
      * <p>If the result is true, the caller must add a snapshot that describes the request to the creation. After a
      * refusal, the node decides from that whether the request is still served, or gets 409.
      */
-    public boolean replacesDeadCookie(String user) {
+    boolean replacesDeadCookie(String user) {
         return !logsIn(user) && previousKey() != null && proof == null;
     }
 
@@ -96,7 +97,7 @@ public final class Credentials {
     }
 
     /** Reports whether a {@link #creation} is sent as a rotation only because the application has changed the ID. */
-    public boolean rotatesGuest() {
+    boolean rotatesGuest() {
         return changedId && previousKey() != null;
     }
 

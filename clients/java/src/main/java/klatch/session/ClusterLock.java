@@ -1,59 +1,50 @@
-package klatch.common;
+package klatch.session;
 
 import java.lang.System.Logger.Level;
-import java.time.Duration;
 import java.util.Map;
 import java.util.concurrent.Future;
-import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.TimeUnit;
 import klatch.client.Call;
-import klatch.client.Client;
 import klatch.client.KlatchException;
+import klatch.client.Reply;
+import klatch.common.Key;
 
 /**
  * A request's lock on its session, which keeps the session's other requests from locking or saving it, on all servers.
  * The lock has a short TTL, so that it ends soon after a crash. This class renews the lock until the request releases
  * it, or has held it too long.
  */
-public final class ClusterLock {
-    /** How long a request may hold a lock. */
-    public static final Duration MAX_TIME = Duration.ofMinutes(5);
-
+final class ClusterLock {
     private static final String TTL = "5s";
     private static final int RENEW_MILLIS = 1500;
 
-    public final String token;
+    final String token;
     /**
      * The key by which renewals and the release name the session. A request that changes the session's ID keeps its
      * lock, and must set this field to the new key.
      */
-    public volatile Key key;
+    volatile Key key;
 
-    private final Client client;
-    private final Client.Log log;
+    private final Engine engine;
     private final Credentials credentials;
     private volatile Future<?> renewal;
 
     /** Returns the call that waits for the lock, and reads the session. */
-    public static Call acquisition(Key key) {
+    static Call acquisition(Key key) {
         return new Call("POST /v1/session/lock", key.secret()).json(Map.of("ttl", TTL));
     }
 
-    public ClusterLock(Client client, Client.Log log, Credentials credentials, Key key, String token) {
-        this.client = client;
-        this.log = log;
+    /**
+     * Starts renewing the lock that a reply has granted, so that its TTL does not run out. After
+     * {@link Engine#maxLockTime}, it calls onOverdue and releases the lock.
+     */
+    ClusterLock(Engine engine, Credentials credentials, Key key, Reply grant, Runnable onOverdue) {
+        this.engine = engine;
         this.credentials = credentials;
         this.key = key;
-        this.token = token;
-    }
-
-    /**
-     * Starts renewing the lock in the background, so that its TTL does not run out. After maxTime, it calls onOverdue
-     * and releases the lock.
-     */
-    public void keepAlive(ScheduledExecutorService timers, Duration maxTime, Runnable onOverdue) {
-        long deadline = System.nanoTime() + maxTime.toNanos();
-        renewal = timers.scheduleWithFixedDelay(
+        token = (String) grant.json().get("token");
+        long deadline = System.nanoTime() + engine.maxLockTime.toNanos();
+        renewal = engine.timers.scheduleWithFixedDelay(
                 () -> renew(deadline, onOverdue), RENEW_MILLIS, RENEW_MILLIS, TimeUnit.MILLISECONDS);
     }
 
@@ -69,11 +60,11 @@ public final class ClusterLock {
     /**
      * Stops renewing the lock, but does not release it. Use it when a save or a logout has already released the lock.
      */
-    public void forget() {
+    void forget() {
         renewal.cancel(false);
     }
 
-    public void release() {
+    void release() {
         forget();
         send(new Call("DELETE /v1/session/lock", key.secret()));
     }
@@ -85,9 +76,9 @@ public final class ClusterLock {
      */
     private void send(Call call) {
         try {
-            client.send(call.header("Klatch-Lock", token).header("Klatch-Proof", credentials.proof));
+            engine.send(call.header("Klatch-Lock", token).header("Klatch-Proof", credentials.proof));
         } catch (KlatchException e) {
-            log.write(Level.DEBUG, "Cannot renew or release a session lock", e);
+            engine.log.write(Level.DEBUG, "Cannot renew or release a session lock", e);
         }
     }
 }

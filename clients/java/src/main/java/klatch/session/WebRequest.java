@@ -1,0 +1,42 @@
+package klatch.session;
+
+import java.util.function.Supplier;
+import klatch.client.Reply;
+import klatch.client.Snapshot;
+
+/**
+ * The HTTP request for which a {@link RemoteSession} works. Each framework has a subclass. A plain WebRequest stands
+ * for work outside the session's own requests, as when a job or an administrator changes the session.
+ */
+public class WebRequest {
+    public final Credentials credentials = new Credentials();
+
+    /** Returns the request's method, or null outside requests. */
+    public String method() {
+        return null;
+    }
+
+    public final boolean isRequest() {
+        return method() != null;
+    }
+
+    /** Reports whether it is too late to respond with an error. */
+    public boolean isCommitted() {
+        return false;
+    }
+
+    /** Adds the request's framework, method and route to a snapshot, so that the node can name them in a conflict. */
+    public Snapshot describe(Snapshot snapshot) {
+        return snapshot;
+    }
+
+    /** Reports whether the server limits how many requests wait for others, so that {@link #await} may refuse. */
+    public boolean limitsWaiting() {
+        return false;
+    }
+
+    /** Makes a call that waits for another request. If too many requests are waiting, it returns the refusal. */
+    public Reply await(Supplier<Reply> call, Reply refusal) {
+        return call.get();
+    }
+}
