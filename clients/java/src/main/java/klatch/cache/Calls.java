@@ -1,23 +1,22 @@
 package klatch.cache;
 
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
-import static java.util.concurrent.TimeUnit.SECONDS;
 
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutorService;
-import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.RejectedExecutionException;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.Semaphore;
-import java.util.concurrent.ThreadPoolExecutor;
+import java.util.concurrent.ThreadFactory;
 import java.util.function.Supplier;
 import klatch.client.Call;
 import klatch.client.Client;
 import klatch.client.KlatchException;
 import klatch.client.Reply;
+import klatch.client.Threads;
 import klatch.client.TraceContext;
 import klatch.client.Tracing;
 
@@ -27,7 +26,7 @@ import klatch.client.Tracing;
  */
 final class Calls implements AutoCloseable {
     private static final int THREADS = 16;
-    private static final int MAX_QUEUED = 10_000;
+    private static final ThreadFactory FACTORY = Threads.named("klatch-cache", Calls.class.getClassLoader());
     /** A get or a fill that has waited this long for a thread is skipped. */
     private static final Duration READ_QUEUE_TIME = Duration.ofSeconds(3);
 
@@ -39,33 +38,19 @@ final class Calls implements AutoCloseable {
     private final String application;
     private final Tracing tracing;
 
-    private final ExecutorService checking = newPool(1);
-    private final ExecutorService reading = newPool(THREADS);
-    private final ExecutorService writing = newPool(THREADS);
+    private final ExecutorService checking = Threads.pool(1, FACTORY);
+    private final ExecutorService reading = Threads.pool(THREADS, FACTORY);
+    private final ExecutorService writing = Threads.pool(THREADS, FACTORY);
     /** For the gets that wait for another process's load. Each needs one of the {@link #waitPermits}. */
-    private final ExecutorService waiting = newPool(THREADS);
+    private final ExecutorService waiting = Threads.pool(THREADS, FACTORY);
 
     private final Semaphore waitPermits = new Semaphore(THREADS);
-    private final ScheduledThreadPoolExecutor timer = new ScheduledThreadPoolExecutor(1, Calls::newThread);
+    private final ScheduledThreadPoolExecutor timer = new ScheduledThreadPoolExecutor(1, FACTORY);
 
     Calls(Supplier<Client> client, String application, Tracing tracing) {
         this.client = client;
         this.application = application;
         this.tracing = tracing;
-    }
-
-    private static ExecutorService newPool(int threads) {
-        var pool = new ThreadPoolExecutor(
-                threads, threads, 10, SECONDS, new LinkedBlockingQueue<>(MAX_QUEUED), Calls::newThread);
-        pool.allowCoreThreadTimeOut(true);
-        return pool;
-    }
-
-    private static Thread newThread(Runnable task) {
-        var thread = new Thread(null, task, "klatch-cache", 0, false);
-        thread.setContextClassLoader(Calls.class.getClassLoader());
-        thread.setDaemon(true);
-        return thread;
     }
 
     /** Starts the task that sends the checks. It returns false after {@link #close}. */

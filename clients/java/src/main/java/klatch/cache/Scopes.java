@@ -3,9 +3,8 @@ package klatch.cache;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.nio.ByteBuffer;
-import java.security.MessageDigest;
-import java.security.NoSuchAlgorithmException;
 import java.util.Base64;
+import klatch.client.Sha256;
 
 /**
  * Computes the scopes of one cache. A scope is a hash that stands for what an invalidation can name: the whole cache,
@@ -36,15 +35,7 @@ final class Scopes {
     }
 
     private static String hash(String text) {
-        return Base64.getUrlEncoder().encodeToString(sha256(bytesOf(text))).substring(0, LENGTH);
-    }
-
-    static byte[] sha256(byte[] bytes) {
-        try {
-            return MessageDigest.getInstance("SHA-256").digest(bytes);
-        } catch (NoSuchAlgorithmException e) {
-            throw new IllegalStateException(e);
-        }
+        return Base64.getUrlEncoder().encodeToString(Sha256.of(bytesOf(text))).substring(0, LENGTH);
     }
 
     private static byte[] bytesOf(String text) {

@@ -16,6 +16,7 @@ import java.util.concurrent.Executor;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Supplier;
 import java.util.stream.Collectors;
+import klatch.client.Sha256;
 import klatch.client.TraceContext;
 
 /**
@@ -199,7 +200,7 @@ public final class SharedCache {
         Map<String, Object> item = Map.of("key", scopes.ofKey(key));
         if (bytes != null) {
             boolean isShared = bytes.length <= MAX_SHARED_BYTES;
-            String encoded = Base64.getEncoder().encodeToString(isShared ? bytes : Scopes.sha256(bytes));
+            String encoded = Base64.getEncoder().encodeToString(isShared ? bytes : Sha256.of(bytes));
             item = Map.of("key", item.get("key"), isShared ? "value" : "digest", encoded, "ttlMs", ttlMillis);
         }
         Map<String, Object> body = header(caches.checks.purges, since);

@@ -6,8 +6,6 @@ import java.net.InetAddress;
 import java.net.InetSocketAddress;
 import java.net.NetworkInterface;
 import java.net.SocketException;
-import java.security.MessageDigest;
-import java.security.NoSuchAlgorithmException;
 import java.util.Arrays;
 import java.util.Comparator;
 import java.util.List;
@@ -102,11 +100,7 @@ final class Address {
      * cached.
      */
     private byte[] weight(String key) {
-        try {
-            return MessageDigest.getInstance("SHA-256").digest((id + key).getBytes(UTF_8));
-        } catch (NoSuchAlgorithmException e) {
-            throw new AssertionError("Every JVM has SHA-256", e);
-        }
+        return Sha256.of((id + key).getBytes(UTF_8));
     }
 
     /** Notes which node has responded to a probe. */

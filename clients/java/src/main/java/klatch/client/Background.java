@@ -5,37 +5,22 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Future;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.SynchronousQueue;
+import java.util.concurrent.ThreadFactory;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.ThreadPoolExecutor.DiscardPolicy;
 import java.util.concurrent.TimeUnit;
 
 /** The threads of one {@link Client}. Tasks that arrive after {@link #close} are dropped. */
 final class Background {
-    private final ScheduledThreadPoolExecutor timer =
-            new ScheduledThreadPoolExecutor(1, Background::newThread, new DiscardPolicy());
+    private static final ThreadFactory THREADS = Threads.named("klatch-client", Background.class.getClassLoader());
+
+    private final ScheduledThreadPoolExecutor timer = new ScheduledThreadPoolExecutor(1, THREADS, new DiscardPolicy());
     private final ThreadPoolExecutor workers = new ThreadPoolExecutor(
-            0,
-            Integer.MAX_VALUE,
-            10,
-            TimeUnit.SECONDS,
-            new SynchronousQueue<>(),
-            Background::newThread,
-            new DiscardPolicy());
+            0, Integer.MAX_VALUE, 10, TimeUnit.SECONDS, new SynchronousQueue<>(), THREADS, new DiscardPolicy());
     private final Set<Object> running = ConcurrentHashMap.newKeySet();
 
     Background() {
         timer.setRemoveOnCancelPolicy(true);
-    }
-
-    /**
-     * Returns a thread that inherits neither the application's class loader nor its thread locals, which would keep a
-     * stopped application in memory.
-     */
-    private static Thread newThread(Runnable task) {
-        var thread = new Thread(null, task, "klatch-client", 0, false);
-        thread.setContextClassLoader(Background.class.getClassLoader());
-        thread.setDaemon(true);
-        return thread;
     }
 
     /**

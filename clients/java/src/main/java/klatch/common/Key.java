@@ -2,10 +2,9 @@ package klatch.common;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
-import java.security.MessageDigest;
-import java.security.NoSuchAlgorithmException;
 import java.util.Arrays;
 import java.util.Base64;
+import klatch.client.Sha256;
 
 /**
  * The three names of one session:
@@ -39,11 +38,7 @@ public final class Key {
     }
 
     public static byte[] sha256(String text) {
-        try {
-            return MessageDigest.getInstance("SHA-256").digest(text.getBytes(UTF_8));
-        } catch (NoSuchAlgorithmException e) {
-            throw new AssertionError("Every JVM has SHA-256", e);
-        }
+        return Sha256.of(text.getBytes(UTF_8));
     }
 
     /**

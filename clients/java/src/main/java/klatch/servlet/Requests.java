@@ -2,6 +2,8 @@ package klatch.servlet;
 
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.Lock;
 
 /**
  * Finds a request's route, and recognizes streams and downloads. It is not for applications, and may change in any
@@ -48,5 +50,18 @@ public final class Requests {
 
     private static boolean hasType(String header, String type) {
         return header != null && header.split(";", 2)[0].strip().equalsIgnoreCase(type);
+    }
+
+    /**
+     * Waits until no other thread of the request is in a locked block. The wait has a timeout to prevent a deadlock,
+     * because the other thread's block may be waiting for this thread.
+     */
+    public static boolean awaitTurn(Lock turn, int seconds) {
+        try {
+            return turn.tryLock() || turn.tryLock(seconds, TimeUnit.SECONDS);
+        } catch (InterruptedException e) {
+            Thread.currentThread().interrupt();
+            return false;
+        }
     }
 }

@@ -550,7 +550,7 @@ final class KlatchSession extends StandardSession {
             end(notify);
         } finally {
             if (reply != null && reply.receipt() != null) {
-                klatch.listeners.queue.acknowledge(reply.receipt());
+                klatch.engine.queue.acknowledge(reply.receipt());
             }
         }
     }

@@ -49,7 +49,6 @@ final class Listeners {
      */
     volatile String headStart = "15s";
 
-    final ListenerQueue queue;
     private final KlatchManager manager;
     private volatile boolean subscribed;
     private long lastPoll = System.nanoTime() - QUIET_NANOS;
@@ -61,7 +60,6 @@ final class Listeners {
 
     Listeners(KlatchManager manager) {
         this.manager = manager;
-        queue = manager.engine.queue;
     }
 
     static Stream<Object> declaredIn(Context context) {
@@ -84,7 +82,7 @@ final class Listeners {
      */
     String subscribe() {
         subscribed = true;
-        return queue.name;
+        return manager.engine.queue.name;
     }
 
     /**
@@ -179,7 +177,7 @@ final class Listeners {
     private void checkBatch(Set<String> ids, Map<String, KlatchSession> byId) {
         boolean more = true;
         while (more && !ids.isEmpty()) {
-            Map<String, Object> batch = queue.claim(Map.of("sessions", List.copyOf(ids)));
+            Map<String, Object> batch = manager.engine.queue.claim(Map.of("sessions", List.copyOf(ids)));
             int before = ids.size();
             for (Object id : (List<?>) batch.getOrDefault("gone", List.of())) {
                 KlatchSession session = byId.get(id);
@@ -206,7 +204,7 @@ final class Listeners {
         try {
             Map<String, Object> batch;
             do {
-                batch = queue.claim(Map.of("headStart", headStart));
+                batch = manager.engine.queue.claim(Map.of("headStart", headStart));
                 ListenerQueue.claimsOf(batch).forEach(claim -> deliver(claim, byId));
             } while (batch.get("more").equals(true) && System.nanoTime() - lastPoll < POLL_NANOS);
         } catch (KlatchException e) {
@@ -243,7 +241,7 @@ final class Listeners {
             Key key = inMemory ? known.key() : Key.ofHash(id);
             deliverTo(new KlatchSession(manager, new State(key, null)), last);
         }
-        queue.acknowledge((String) claim.get("receipt"));
+        manager.engine.queue.acknowledge((String) claim.get("receipt"));
         return id;
     }
 

@@ -2,9 +2,9 @@ package klatch.tomcat;
 
 import java.util.ArrayList;
 import java.util.List;
-import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.ReentrantLock;
 import klatch.client.KlatchException;
+import klatch.servlet.Requests;
 import klatch.servlet.SessionLock;
 
 /**
@@ -71,7 +71,7 @@ final class LockedBlocks implements SessionLock.Provider {
         if (turn.isHeldByCurrentThread()) {
             return () -> {};
         }
-        if (!awaitTurn()) {
+        if (!Requests.awaitTurn(turn, exchange.manager.timeoutSeconds())) {
             var failure = new KlatchException(503, "Another thread of the request has locked the session", null);
             exchange.fail(failure);
             throw failure;
@@ -82,19 +82,6 @@ final class LockedBlocks implements SessionLock.Provider {
         Exchange outer = Exchange.current();
         Exchange.setCurrent(exchange);
         return () -> endTurn(outer);
-    }
-
-    /**
-     * Waits until no other thread of the request is in a locked block. The wait has a timeout to prevent a deadlock,
-     * because the other thread's block may be waiting for this thread.
-     */
-    private boolean awaitTurn() {
-        try {
-            return turn.tryLock() || turn.tryLock(exchange.manager.timeoutSeconds(), TimeUnit.SECONDS);
-        } catch (InterruptedException e) {
-            Thread.currentThread().interrupt();
-            return false;
-        }
     }
 
     private void endTurn(Exchange outer) {

@@ -1,10 +1,9 @@
 package klatch.spring.cache;
 
 import java.util.concurrent.Executor;
-import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.ThreadPoolExecutor;
-import java.util.concurrent.TimeUnit;
 import klatch.cache.Caches;
+import klatch.client.Threads;
 import klatch.client.TraceContext;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.cache.interceptor.CacheAspectSupport;
@@ -18,7 +17,6 @@ final class Callers implements AutoCloseable {
     static final boolean HAS_REACTOR = isPresent("reactor.core.publisher.Mono");
 
     private static final int MAX_THREADS = 64;
-    private static final int MAX_QUEUED = 10_000;
 
     final Caches caches;
 
@@ -29,20 +27,9 @@ final class Callers implements AutoCloseable {
     Callers(Caches caches, ObjectProvider<CacheAspectSupport> interceptors, ClassLoader loader) {
         this.caches = caches;
         this.interceptors = interceptors;
-        pool = new ThreadPoolExecutor(
-                MAX_THREADS,
-                MAX_THREADS,
-                10,
-                TimeUnit.SECONDS,
-                new LinkedBlockingQueue<>(MAX_QUEUED),
-                task -> {
-                    var thread = new Thread(null, task, "klatch-cache-caller", 0, false);
-                    thread.setContextClassLoader(loader);
-                    thread.setDaemon(true);
-                    return thread;
-                },
-                (task, full) -> task.run()); // a task that was dropped would leave its request without a response
-        pool.allowCoreThreadTimeOut(true);
+        pool = Threads.pool(MAX_THREADS, Threads.named("klatch-cache-caller", loader));
+        // A task that was dropped would leave its request without a response.
+        pool.setRejectedExecutionHandler((task, full) -> task.run());
     }
 
     private static boolean isPresent(String className) {

@@ -29,7 +29,6 @@ import org.springframework.session.events.SessionExpiredEvent;
 final class Events {
     private static final int POLL_SECONDS = 2;
 
-    final ListenerQueue queue;
     private final Sessions sessions;
     private final AbstractApplicationContext context;
     private volatile boolean wanted;
@@ -37,7 +36,6 @@ final class Events {
     Events(Sessions sessions, AbstractApplicationContext context) {
         this.sessions = sessions;
         this.context = context;
-        queue = sessions.engine.queue;
     }
 
     /**
@@ -106,7 +104,7 @@ final class Events {
      * Claims ended sessions from the {@link ListenerQueue}, publishes an event for each, and returns the node's reply.
      */
     Map<String, Object> claim(Map<String, Object> body) {
-        Map<String, Object> batch = queue.claim(body);
+        Map<String, Object> batch = sessions.engine.queue.claim(body);
         ListenerQueue.claimsOf(batch).forEach(claim -> {
             var last = new Revision(Reply.object(claim.get("session")), null);
             KlatchSession session = sessions.listed(last);
@@ -115,7 +113,7 @@ final class Events {
                     hasTimedOut(last)
                             ? new SessionExpiredEvent(sessions, session)
                             : new SessionDeletedEvent(sessions, session));
-            queue.acknowledge((String) claim.get("receipt"));
+            sessions.engine.queue.acknowledge((String) claim.get("receipt"));
         });
         return batch;
     }
@@ -143,7 +141,7 @@ final class Events {
     void deleted(KlatchSession session, String receipt) {
         publish(new SessionDeletedEvent(sessions, session));
         if (receipt != null) {
-            queue.acknowledge(receipt);
+            sessions.engine.queue.acknowledge(receipt);
         }
     }
 

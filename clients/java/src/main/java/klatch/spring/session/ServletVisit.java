@@ -11,7 +11,6 @@ import jakarta.servlet.http.HttpServletResponse;
 import jakarta.servlet.http.HttpSession;
 import java.io.IOException;
 import java.util.List;
-import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.stream.Stream;
 import klatch.client.KlatchException;
@@ -199,7 +198,9 @@ final class ServletVisit extends Visit
     @Override
     public <T, E extends Throwable> T call(SessionLock.Block<T, E> block) throws E {
         Assert.state(!closed || turn.isHeldByCurrentThread(), "The request has ended");
-        awaitTurn();
+        if (!Requests.awaitTurn(turn, sessions.settings.client().timeoutSeconds)) {
+            throw fail(new KlatchException(503, "Another thread of the request has locked the session", null));
+        }
         try {
             boolean acquired = beforeBlock();
             try {
@@ -212,21 +213,6 @@ final class ServletVisit extends Visit
             turn.unlock();
             unlockIfFinished();
         }
-    }
-
-    /**
-     * Waits until no other thread of this request is in a locked block. The wait has a timeout, because the other
-     * thread's block may be waiting for this thread, which would be a deadlock.
-     */
-    private void awaitTurn() {
-        try {
-            if (turn.tryLock() || turn.tryLock(sessions.settings.client().timeoutSeconds, TimeUnit.SECONDS)) {
-                return;
-            }
-        } catch (InterruptedException e) {
-            Thread.currentThread().interrupt();
-        }
-        throw fail(new KlatchException(503, "Another thread of the request has locked the session", null));
     }
 
     private void unlockIfFinished() {

@@ -358,7 +358,7 @@ final class StoredSession {
             wire.forEach(write.written::putIfAbsent);
         }
         if (sessions.events.areWanted() && (!hasListener || write.hasNewKey())) {
-            write.fields.put("listener", sessions.events.queue.name);
+            write.fields.put("listener", sessions.engine.queue.name);
         }
         return write;
     }

@@ -4,12 +4,10 @@ import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 import java.util.concurrent.ExecutorService;
-import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.RejectedExecutionException;
-import java.util.concurrent.ThreadPoolExecutor;
-import java.util.concurrent.TimeUnit;
 import java.util.function.Supplier;
 import klatch.client.KlatchException;
+import klatch.client.Threads;
 import klatch.client.TraceContext;
 import klatch.client.Tracing;
 import klatch.common.Key;
@@ -23,7 +21,6 @@ import reactor.util.context.ContextView;
  */
 final class Workers implements AutoCloseable {
     private static final int MAX_THREADS = 200;
-    private static final int MAX_QUEUED = 10_000;
     /**
      * How long a save or a lock request may wait in this JVM for the same session's earlier calls; see
      * {@link #callWaiting}. It is the same time for which a call waits at the node for a session's lock.
@@ -32,24 +29,12 @@ final class Workers implements AutoCloseable {
 
     final Turns turns = new Turns();
 
-    private final ExecutorService prompt = newPool("klatch-call-");
-    private final ExecutorService waiting = newPool("klatch-wait-");
+    private final ExecutorService prompt = Threads.pool(MAX_THREADS, Sessions.threads("klatch-call-"));
+    private final ExecutorService waiting = Threads.pool(MAX_THREADS, Sessions.threads("klatch-wait-"));
     private final Tracing tracing;
 
     Workers(Sessions sessions) {
         tracing = sessions.client.tracing;
-    }
-
-    private static ExecutorService newPool(String name) {
-        var pool = new ThreadPoolExecutor(
-                MAX_THREADS,
-                MAX_THREADS,
-                10,
-                TimeUnit.SECONDS,
-                new LinkedBlockingQueue<>(MAX_QUEUED),
-                Sessions.threads(name));
-        pool.allowCoreThreadTimeOut(true);
-        return pool;
     }
 
     /** Runs a step that waits for no session's lock. If the step returns null, the Mono is empty. */
