@@ -20,7 +20,7 @@ import (
 	"klatch/cluster"
 	"klatch/internal/config"
 	"klatch/internal/node"
-	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/sessionhttp"
 )
 
@@ -157,7 +157,7 @@ func assignApplication(cfg *config.Config, c *Config) (problems []error) {
 	var err error
 	switch {
 	case c.Application != "":
-		cfg.SessionsOf, err = sessiondb.NewApplication(c.Application)
+		cfg.SessionsOf, err = rules.NewApplication(c.Application)
 	case store != "" && !strings.HasPrefix(store, "memory:"):
 		err = errors.New(`name your program, such as "shop", or other programs on its store would accept its logins. ` +
 			`The name "default" keeps the sessions of a program that has had none`)
@@ -211,7 +211,7 @@ func assignSessions(s *config.SessionConfig, c *Config) (problems []error) {
 	s.Absolute = cmp.Or(c.Absolute, s.Absolute)
 	s.LeaseWait = cmp.Or(c.Locking.Wait, s.LeaseWait)
 	if c.Locking.All {
-		s.Locking = sessiondb.Exclusive
+		s.Locking = rules.Exclusive
 	}
 	var err error
 	if s.Exclusive, err = sessionhttp.ParseLockPatterns(c.Locking.Exclusive...); err != nil {

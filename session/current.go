@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/sessionhttp"
 	"klatch/proto"
 )
@@ -229,7 +230,7 @@ func (c *requestState) saveNow(ctx context.Context, release bool) error {
 		return ErrLate
 	}
 	err := c.save(ctx, sessiondb.Request{Response: c.response(0), Release: release})
-	if sessiondb.ResponseStands(err) { // the request has a cookie from before a login, and so no session to save
+	if rules.ResponseStands(err) { // the request has a cookie from before a login, and so no session to save
 		err = nil
 	}
 	if release {

@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/sessionhttp"
 )
 
@@ -12,40 +13,40 @@ import (
 // except ErrOutcomeUnknown, has not been applied.
 var (
 	// ErrNotFound means that no session has the given ID, or that it has expired.
-	ErrNotFound = sessiondb.ErrNotFound
+	ErrNotFound = rules.ErrNotFound
 
 	// ErrGone means that the session expired or was deleted after the request began.
-	ErrGone = sessiondb.ErrGone
+	ErrGone = rules.ErrGone
 
 	// ErrReplaced means that a concurrent request, typically a login, gave the session a new secret. The browser gets
 	// the new cookie in the response to that concurrent request. ErrReplaced wraps ErrGone.
-	ErrReplaced = sessiondb.ErrReplaced
+	ErrReplaced = rules.ErrReplaced
 
 	// ErrLoggedOut means that a login would undo a logout: after the request had loaded its session, another request
 	// logged that user out or revoked the user's sessions. ErrLoggedOut wraps ErrGone.
-	ErrLoggedOut = sessiondb.ErrLoggedOut
+	ErrLoggedOut = rules.ErrLoggedOut
 
 	// ErrConflict means that a concurrent request changed a value that this request has read. With the setting
 	// session.conflict=strict, or after a concurrent login, it can also mean that both requests write the same key.
-	ErrConflict = sessiondb.ErrConflict
+	ErrConflict = rules.ErrConflict
 
 	// ErrLocked means that another request held the session's lock for longer than the setting session.lock-wait, or
 	// that too many requests are already waiting for it.
-	ErrLocked = sessiondb.ErrLocked
+	ErrLocked = rules.ErrLocked
 
 	// ErrLockLost means that the caller's lock expired, for example during a network partition. Another request may
 	// have changed the session since.
-	ErrLockLost = sessiondb.ErrLockLost
+	ErrLockLost = rules.ErrLockLost
 
 	// ErrTooLarge means that the session would exceed the setting session.max-bytes, or four times that limit before
 	// compression. The error names the largest attributes. A full session can still log in, log out and shrink.
-	ErrTooLarge = sessiondb.ErrTooLarge
+	ErrTooLarge = rules.ErrTooLarge
 
 	// ErrTooMany means that a login would exceed the setting session.per-user while session.over-limit is refuse.
-	ErrTooMany = sessiondb.ErrTooMany
+	ErrTooMany = rules.ErrTooMany
 
 	// ErrInvalid means that an argument is out of range, or that a value cannot be encoded or decoded.
-	ErrInvalid = sessiondb.ErrInvalid
+	ErrInvalid = rules.ErrInvalid
 
 	// ErrReadOnly means that a request matching the setting session.read-only tried to change or lock its session.
 	ErrReadOnly = errors.New("session modified in a read-only request")
@@ -70,7 +71,7 @@ var (
 // error, including a store failure, it returns 503.
 func Status(err error) int {
 	switch {
-	case errors.Is(err, sessiondb.ErrCorrupt), errors.Is(err, ErrNoMiddleware), errors.Is(err, ErrLate),
+	case errors.Is(err, rules.ErrCorrupt), errors.Is(err, ErrNoMiddleware), errors.Is(err, ErrLate),
 		errors.Is(err, sessionhttp.ErrTenantRequired):
 		return http.StatusInternalServerError
 	case errors.Is(err, ErrReplaced) && !errors.Is(err, ErrNotFound), errors.Is(err, ErrLoggedOut):
@@ -86,7 +87,7 @@ func Status(err error) int {
 	case errors.Is(err, ErrReadOnly):
 		return http.StatusForbidden
 	}
-	if conflict, ok := errors.AsType[*sessiondb.ConflictError](err); ok && conflict.Precondition {
+	if conflict, ok := errors.AsType[*rules.ConflictError](err); ok && conflict.Precondition {
 		return http.StatusPreconditionFailed
 	}
 	if errors.Is(err, ErrConflict) || errors.Is(err, ErrLockLost) || errors.Is(err, ErrTooMany) {

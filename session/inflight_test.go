@@ -8,13 +8,14 @@ import (
 	"time"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/sessionhttp"
 )
 
 // An in-flight request keeps its session alive from its first use, even far beyond the idle timeout.
 func TestMiddlewareKeepsInFlightSessionAlive(t *testing.T) {
 	for _, idle := range []time.Duration{time.Second, time.Minute, 30 * time.Minute} {
-		for _, locking := range []sessiondb.Locking{sessiondb.Optimistic, sessiondb.Exclusive} {
+		for _, locking := range []rules.Locking{rules.Optimistic, rules.Exclusive} {
 			configure := func(o *sessiondb.Options) { o.Idle, o.Locking = idle, locking }
 			onVirtualTime(t, configure, func(t *testing.T, n *nodes) {
 				id := n.create(0, map[string]string{"x": "0"}).ID()
@@ -25,7 +26,7 @@ func TestMiddlewareKeepsInFlightSessionAlive(t *testing.T) {
 				wrap := middleware(n.all[0], sessionhttp.Policy{})
 				wrap(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 					duration := 5*idle + time.Second
-					if locking == sessiondb.Optimistic {
+					if locking == rules.Optimistic {
 						From(r).User()
 					} else { // it has loaded its session on arrival; see also TestHungHandlerLosesItsLock
 						duration = min(duration, maxHold-time.Second)

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/sessionhttp"
 	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/netsim"
@@ -60,7 +61,7 @@ func TestLockPatternsFollowSharedVectors(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, entry := range vectors.Refused {
-		if _, err := sessionhttp.ParseLockPatterns(entry); !errors.Is(err, sessiondb.ErrInvalid) {
+		if _, err := sessionhttp.ParseLockPatterns(entry); !errors.Is(err, rules.ErrInvalid) {
 			t.Errorf("ParseLockPatterns(%q) = %v, want ErrInvalid", entry, err)
 		}
 	}
@@ -122,7 +123,7 @@ func TestPatternsResistPathEncoding(t *testing.T) {
 // lockedSite serves a handler on two nodes with exclusive locking. Paths under /read/ are read-only.
 func lockedSite(t *testing.T, handler http.HandlerFunc) (n *nodes, urls []string, client *http.Client) {
 	t.Helper()
-	n = newNodes(t, func(o *sessiondb.Options) { o.Locking = sessiondb.Exclusive })
+	n = newNodes(t, func(o *sessiondb.Options) { o.Locking = rules.Exclusive })
 	t.Cleanup(n.close)
 	readOnly := func(r *http.Request) bool { return strings.HasPrefix(r.URL.Path, "/read/") }
 	urls, client = serveSimulated(t, n, sessionhttp.Policy{ReadOnly: readOnly}, handler)
@@ -275,7 +276,7 @@ func TestMiddlewareReleasesLeaseWhenStreaming(t *testing.T) {
 func TestLockLosesNoUpdates(t *testing.T) {
 	for name, configure := range map[string]func(*sessiondb.Options){
 		"optimistic": nil,
-		"strict":     func(o *sessiondb.Options) { o.Conflict = sessiondb.Strict },
+		"strict":     func(o *sessiondb.Options) { o.Conflict = rules.Strict },
 		"sticky":     func(o *sessiondb.Options) { o.Sticky = true },
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 )
 
 func fillCart(s *Current) error { return s.Set("cart", 1) }
@@ -120,7 +121,7 @@ func TestClearBeforeLoginDropsConcurrentValues(t *testing.T) {
 }
 
 func TestRepeatedLoginCountsOnce(t *testing.T) {
-	limit := func(o *sessiondb.Options) { o.MaxSessions, o.OverLimit = 1, sessiondb.Refuse }
+	limit := func(o *sessiondb.Options) { o.MaxSessions, o.OverLimit = 1, rules.Refuse }
 	onVirtualTime(t, limit, func(t *testing.T, n *nodes) {
 		cookie := n.request(0, "", fillCart)
 		for i, pause := range []time.Duration{0, time.Second, time.Second, time.Minute, 5 * time.Minute} {
@@ -152,7 +153,7 @@ func TestReplacedCookieCannotBypassTheLock(t *testing.T) {
 
 // testReplacedCookie sends a cookie to a locked path while a login replaces it, and again afterwards.
 func testReplacedCookie(t *testing.T, prepare func(*Current) error) {
-	onVirtualTime(t, func(o *sessiondb.Options) { o.Locking = sessiondb.Exclusive }, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, func(o *sessiondb.Options) { o.Locking = rules.Exclusive }, func(t *testing.T, n *nodes) {
 		old := n.request(0, n.request(0, "", fillCart), prepare)
 		spend := func() {
 			visit(n.all[2], old, func(_ http.ResponseWriter, r *http.Request) {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/sessionhttp"
 )
 
@@ -68,7 +69,7 @@ var misuses = map[string]func(m *manager, w http.ResponseWriter, r *http.Request
 	},
 	"rotates and ends past the middleware": func(m *manager, _ http.ResponseWriter, _ *http.Request, s *view) {
 		_, _ = m.Rotate(context.Background(), s, sessiondb.Login{})
-		_, _ = m.DeleteWith(context.Background(), s.ID(), sessiondb.DeleteOptions{Proof: s.Proof()})
+		_, _ = m.DeleteWith(context.Background(), s.ID(), rules.DeleteOptions{Proof: s.Proof()})
 	},
 	"releases a lease again and again": func(m *manager, _ http.ResponseWriter, _ *http.Request, s *view) {
 		lease, err := m.Locker().Acquire(context.Background(), s.ID(), sessiondb.LeaseOptions{Wait: -1})
@@ -91,7 +92,7 @@ var misuses = map[string]func(m *manager, w http.ResponseWriter, r *http.Request
 // A misbehaving handler may harm only its own request: the process must survive, and the next response on the
 // connection must be intact.
 func TestMiddlewareIsolatesMisbehavingHandler(t *testing.T) {
-	for _, locking := range []sessiondb.Locking{sessiondb.Optimistic, sessiondb.Exclusive} {
+	for _, locking := range []rules.Locking{rules.Optimistic, rules.Exclusive} {
 		for _, version := range []string{"HTTP/1.1", "HTTP/2.0"} {
 			for name, do := range misuses {
 				t.Run(fmt.Sprintf("%s %d/%s", version, locking, name), func(t *testing.T) {
@@ -103,7 +104,7 @@ func TestMiddlewareIsolatesMisbehavingHandler(t *testing.T) {
 }
 
 func misbehave(
-	t *testing.T, locking sessiondb.Locking, version string,
+	t *testing.T, locking rules.Locking, version string,
 	do func(*manager, http.ResponseWriter, *http.Request, *view),
 ) {
 	n := newNodes(t, func(o *sessiondb.Options) { o.Locking = locking })

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit/fake"
 	"klatch/store"
 )
@@ -183,7 +184,7 @@ func TestPopAdvancesCookie(t *testing.T) {
 }
 
 func TestPopKeepsStrictConflicts(t *testing.T) {
-	onVirtualTime(t, func(o *sessiondb.Options) { o.Conflict = sessiondb.Strict }, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, func(o *sessiondb.Options) { o.Conflict = rules.Strict }, func(t *testing.T, n *nodes) {
 		cookie := n.flashed()
 		n.request(1, cookie, func(s *Current) error {
 			x := s.Int("x")

@@ -14,6 +14,7 @@ import (
 
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/sessionhttp"
 )
 
@@ -195,7 +196,7 @@ func TestRotateKeepsChangesOfWaitingRequests(t *testing.T) {
 // The API rotates a session without locking it, so a rotation can happen while one request holds the lock and others
 // wait. Those that come after it are refused, and no acknowledged change is lost.
 func TestRotateLockedSessionContinues(t *testing.T) {
-	onVirtualTime(t, func(o *sessiondb.Options) { o.Locking = sessiondb.Exclusive }, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, func(o *sessiondb.Options) { o.Locking = rules.Exclusive }, func(t *testing.T, n *nodes) {
 		const requests = 12
 		s := n.create(0, map[string]string{"n": "0"})
 		cookie := s.Token().Cookie()
@@ -230,7 +231,7 @@ func TestRotateLockedSessionContinues(t *testing.T) {
 // The login modifies the same value as a waiting request. The waiter has not seen that change and must not overwrite
 // it.
 func TestRotateIsNotOverwrittenByWaiter(t *testing.T) {
-	onVirtualTime(t, func(o *sessiondb.Options) { o.Locking = sessiondb.Exclusive }, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, func(o *sessiondb.Options) { o.Locking = rules.Exclusive }, func(t *testing.T, n *nodes) {
 		old := n.create(0, map[string]string{"x": "0"})
 		cookie := old.Token().Cookie()
 		login := n.acquire(0, old.ID())
@@ -256,7 +257,7 @@ func TestRotateIsNotOverwrittenByWaiter(t *testing.T) {
 
 func TestLoginConcurrent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for _, locking := range []sessiondb.Locking{sessiondb.Optimistic, sessiondb.Exclusive} {
+		for _, locking := range []rules.Locking{rules.Optimistic, rules.Exclusive} {
 			n := newNodes(t, func(o *sessiondb.Options) { o.Locking = locking })
 			id := n.create(0, map[string]string{"cart": "book"}).ID()
 			handler := func(node int) http.Handler {

@@ -7,6 +7,7 @@ import (
 
 	"klatch/internal/sessiondb"
 	"klatch/internal/sessiondb/races"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/sessionhttp"
 )
 
@@ -22,10 +23,10 @@ type outcome struct {
 func (c *requestState) saveLast(ctx context.Context, status int) (outcome, error) {
 	c.mu.Lock()
 	err := c.save(ctx, sessiondb.Request{Response: c.response(status), Release: true})
-	if sessiondb.ResponseStands(err) {
+	if rules.ResponseStands(err) {
 		err = nil
 	}
-	if c.session != nil && c.session.LastSave().Outcome == sessiondb.Dropped {
+	if c.session != nil && c.session.LastSave().Outcome == rules.Dropped {
 		// The changes have lost a race and were dropped. Forget them, because finish would take any unsaved changes for
 		// ones made after the response had started, and report them as late.
 		c.session.Discard()
@@ -78,8 +79,8 @@ func (c *requestState) finish() (missed bool) {
 
 // response returns the request's method, route and response status, which the node needs to decide whether a save that
 // loses a race is dropped or refused. status is zero if it is not known yet.
-func (c *requestState) response(status int) sessiondb.Response {
-	return sessiondb.Response{Route: sessionhttp.RouteOf(c.routed, races.Go), Status: status}
+func (c *requestState) response(status int) rules.Response {
+	return rules.Response{Route: sessionhttp.RouteOf(c.routed, races.Go), Status: status}
 }
 
 func (c *requestState) save(ctx context.Context, req sessiondb.Request) error {
@@ -121,7 +122,7 @@ func (c *requestState) save(ctx context.Context, req sessiondb.Request) error {
 // session would log the next request back in.
 func (c *requestState) deleteAll(ctx context.Context, ended *sessiondb.Session) error {
 	if ended.Saved() {
-		if _, err := c.db.DeleteWith(ctx, ended.ID(), sessiondb.DeleteOptions{Proof: ended.Proof()}); err != nil {
+		if _, err := c.db.DeleteWith(ctx, ended.ID(), rules.DeleteOptions{Proof: ended.Proof()}); err != nil {
 			return err
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit/fake"
 	"klatch/store"
 )
@@ -19,9 +20,9 @@ import (
 func inEveryMode(t *testing.T, test func(t *testing.T, n *nodes)) {
 	for name, configure := range map[string]func(*sessiondb.Options){
 		"optimistic": nil,
-		"strict":     func(o *sessiondb.Options) { o.Conflict = sessiondb.Strict },
-		"exclusive":  func(o *sessiondb.Options) { o.Locking = sessiondb.Exclusive },
-		"sticky":     func(o *sessiondb.Options) { o.Locking, o.Sticky = sessiondb.Exclusive, true },
+		"strict":     func(o *sessiondb.Options) { o.Conflict = rules.Strict },
+		"exclusive":  func(o *sessiondb.Options) { o.Locking = rules.Exclusive },
+		"sticky":     func(o *sessiondb.Options) { o.Locking, o.Sticky = rules.Exclusive, true },
 	} {
 		t.Run(name, func(t *testing.T) { onVirtualTime(t, configure, test) })
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/sessionhttp"
 )
 
@@ -49,7 +50,7 @@ func TestMiddlewareYieldsLockDuringStalledUpload(t *testing.T) {
 		"a small body read after the session ": {length: 1000, before: true, want: http.StatusOK, n: 11},
 	} {
 		t.Run(name, func(t *testing.T) {
-			configure := func(o *sessiondb.Options) { o.Locking = sessiondb.Exclusive }
+			configure := func(o *sessiondb.Options) { o.Locking = rules.Exclusive }
 			onVirtualTime(t, configure, func(t *testing.T, n *nodes) {
 				s := n.create(0, map[string]string{"n": "0"})
 				cookie := s.Token().Cookie()
@@ -95,7 +96,7 @@ func TestMiddlewareYieldsLockDuringStalledUpload(t *testing.T) {
 }
 
 func TestStalledUploadsSpendCreditOnce(t *testing.T) {
-	configure := func(o *sessiondb.Options) { o.Locking = sessiondb.Exclusive }
+	configure := func(o *sessiondb.Options) { o.Locking = rules.Exclusive }
 	stalls := []time.Duration{2 * time.Second, 4 * time.Second, 8 * time.Second, time.Minute}
 	for seed := range uint64(30) {
 		onVirtualTime(t, configure, func(t *testing.T, n *nodes) {

@@ -12,6 +12,7 @@ import (
 
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/store"
 )
 
@@ -81,7 +82,7 @@ func (c *requestState) arrive() error {
 // exclusive reports whether r locks its session before its handler runs, as on a locked path.
 func (c *requestState) exclusive(r *http.Request, readOnly bool) bool {
 	if readOnly || c.tenant.Policy.Exclusive == nil {
-		return !readOnly && c.db.Locking() == sessiondb.Exclusive
+		return !readOnly && c.db.Locking() == rules.Exclusive
 	}
 	return c.tenant.Policy.Exclusive(r)
 }

@@ -12,6 +12,7 @@ import (
 
 	"klatch/internal/record/quota"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/sessionhttp"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit/fake"
@@ -244,7 +245,7 @@ func TestMiddlewareReplacesCorruptSession(t *testing.T) {
 					t.Errorf("got status %d and cookies %v, want 200 and a new cookie", got.StatusCode, got.Cookies())
 				}
 				_, err = n.all[1].Load(t.Context(), corrupt.ID(), sessiondb.LoadOptions{})
-				if !errors.Is(err, sessiondb.ErrCorrupt) {
+				if !errors.Is(err, rules.ErrCorrupt) {
 					t.Errorf("Load() of the corrupt session = %v, want ErrCorrupt", err)
 				}
 			})

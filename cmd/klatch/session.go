@@ -14,14 +14,15 @@ import (
 	"klatch/internal/cli"
 	"klatch/internal/platform/terminal"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 )
 
 // idsLast moves session IDs that start with a hyphen, one in 64, after "--" so that they are not parsed as flags.
 func idsLast(args []string) []string {
 	var ids []string
 	others := slices.DeleteFunc(slices.Clone(args), func(arg string) bool {
-		_, short := sessiondb.ParseShortID(arg)
-		isID := strings.HasPrefix(arg, "-") && (sessiondb.ValidID(arg) || short && !strings.HasPrefix(arg, "--"))
+		_, short := rules.ParseShortID(arg)
+		isID := strings.HasPrefix(arg, "-") && (rules.ValidID(arg) || short && !strings.HasPrefix(arg, "--"))
 		if isID {
 			ids = append(ids, arg)
 		}
@@ -46,7 +47,7 @@ func newSession() *cobra.Command {
 // sessionIDs returns the IDs that arg may stand for. arg is a session's ID, which may be shortened as in the console,
 // its cookie or the cookie's secret. A secret looks like an ID, and is tried first to keep it out of URLs.
 func sessionIDs(ctx context.Context, c *cli.Client, arg string) ([]string, error) {
-	if prefix, ok := sessiondb.ParseShortID(arg); ok {
+	if prefix, ok := rules.ParseShortID(arg); ok {
 		var found struct{ Sessions []struct{ ID string } }
 		if _, err := c.Get(ctx, "/v1/sessions?prefix="+prefix, &found); err != nil {
 			return nil, err
@@ -61,7 +62,7 @@ func sessionIDs(ctx context.Context, c *cli.Client, arg string) ([]string, error
 	switch {
 	case !ok:
 		return nil, cli.Usagef("use a cookie value, or a session ID as klatch session list or the console shows it")
-	case sessiondb.ValidID(value):
+	case rules.ValidID(value):
 		return []string{token.Secret.ID(), value}, nil
 	}
 	return []string{token.Secret.ID()}, nil

@@ -5,23 +5,23 @@ import (
 	"strings"
 
 	"klatch/internal/http/problem"
-	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 )
 
 // applicationHeader names the application whose sessions and users a call means. Without it, a call means all.
 const applicationHeader = "Klatch-Application"
 
 // application returns the application that the request names, or zero.
-func (c Call) application() (sessiondb.Application, error) {
+func (c Call) application() (rules.Application, error) {
 	values := c.Request.Header[applicationHeader]
 	if values == nil {
-		return sessiondb.Application{}, nil
+		return rules.Application{}, nil
 	}
 	escaped, withUnnamed := strings.CutSuffix(values[0], ";unnamed")
 	name, _ := url.PathUnescape(escaped) // empty if it is malformed
-	application, err := sessiondb.NewApplication(name)
+	application, err := rules.NewApplication(name)
 	if err != nil || len(values) > 1 || strings.Contains(escaped, ";") {
-		return sessiondb.Application{}, problem.BadRequest(
+		return rules.Application{}, problem.BadRequest(
 			"Header %s: send one name of 1 to 256 bytes of UTF-8, percent-encoded.", applicationHeader)
 	}
 	if withUnnamed {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 )
 
 const (
@@ -43,7 +44,7 @@ func (r *rig) devices(headers ...string) (ids []string) {
 }
 
 // limitSessions sets session.per-user.
-func (r *rig) limitSessions(limit int, policy sessiondb.OverLimit) {
+func (r *rig) limitSessions(limit int, policy rules.OverLimit) {
 	r.tenant.Sessions = *r.manager.Tenant(r.tenant.Space, sessiondb.Settings{MaxSessions: limit, OverLimit: policy})
 }
 
@@ -86,7 +87,7 @@ func TestApplicationHeaderIsValidated(t *testing.T) {
 }
 
 func TestLimitCountsEachApplicationByItself(t *testing.T) {
-	for _, policy := range []sessiondb.OverLimit{sessiondb.DropOldest, sessiondb.Refuse} {
+	for _, policy := range []rules.OverLimit{rules.DropOldest, rules.Refuse} {
 		r := newRig(t)
 		r.limitSessions(1, policy)
 		first, _ := r.logIn(shop)

@@ -15,6 +15,7 @@ import (
 	"klatch/internal/http/problem"
 	"klatch/internal/sessiondb"
 	"klatch/internal/sessiondb/races"
+	"klatch/internal/sessiondb/rules"
 	"klatch/proto"
 )
 
@@ -29,8 +30,8 @@ type change struct {
 	Seen       digests      `json:"seen"`
 
 	Snapshot json.RawMessage `json:"snapshot"` // readSnapshot replaces it with the next two fields
-	snapshot *sessiondb.Snapshot
-	response sessiondb.Response
+	snapshot *rules.Snapshot
+	response rules.Response
 
 	Idle     timeout `json:"idle"`
 	Absolute timeout `json:"absolute"`

@@ -8,6 +8,7 @@ import (
 
 	"klatch/internal/http/problem"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 )
 
 const (
@@ -46,7 +47,7 @@ func (c *Call) readCookie() error {
 				sessionHeader)
 		}
 		if c.Request.Pattern != rotatePath {
-			return sessiondb.ErrNotFound // not 400: a browser may send any cookie
+			return rules.ErrNotFound // not 400: a browser may send any cookie
 		}
 		c.cookie.Secret = sessiondb.Secret(value) // names no session, but must not prevent a login
 	}
@@ -91,14 +92,14 @@ func (c Call) login(ch *change, save loginFunc) error {
 	if err != nil {
 		return err
 	}
-	req.Change = func(next *sessiondb.Session) error {
+	req.Change = sessiondb.Change(func(next *sessiondb.Session) error {
 		if !ch.logsOut() {
 			if err := c.reserveChange(ch, next); err != nil {
 				return err
 			}
 		}
 		return c.apply(ch, next)
-	}
+	})
 	login := sessiondb.Login{
 		Request: req, User: ch.user(), Label: ch.Label, Secret: ch.Secret,
 		Unbind: ch.unbinds(), LogoutOthers: ch.LogoutOthers,
@@ -106,7 +107,7 @@ func (c Call) login(ch *change, save loginFunc) error {
 		Automatic: ch.Automatic, CSRF: ch.CSRF,
 	}
 	unconfirmed, err := save(c.Context(), s, login)
-	if sessiondb.ResponseStands(err) { // a logout has ended the session
+	if rules.ResponseStands(err) { // a logout has ended the session
 		c.finishLogout(unconfirmed)
 	}
 	if err != nil {

@@ -19,6 +19,7 @@ import (
 	"klatch/internal/clock"
 	"klatch/internal/http/problem"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 )
 
 // errEncoding reports that a response body cannot be encoded, which is a bug.
@@ -174,7 +175,7 @@ func (d *duration) UnmarshalJSON(text []byte) error {
 	case string(text) == "null":
 		return nil
 	case json.Unmarshal(text, &word) == nil && word == "never":
-		*d = duration(sessiondb.Never)
+		*d = duration(rules.Never)
 		return nil
 	case json.Unmarshal(text, &word) == nil:
 		if parsed, err := clock.ParseDuration(word); err == nil && parsed >= time.Nanosecond {

@@ -8,6 +8,7 @@ import (
 
 	"klatch/internal/http/problem"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/proto"
 )
 
@@ -50,7 +51,7 @@ func (c Call) acquireLock() error {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context()), requestTimeout)
 		defer cancel()
 		_ = c.sessions.Locker().Release(ctx, c.id, token) // best effort; the lock has a TTL
-		return cmp.Or(err, sessiondb.ErrLocked)
+		return cmp.Or(err, rules.ErrLocked)
 	}
 	c.setETag(s.Version())
 	c.SetHeader(lockHeader, token.String())

@@ -8,6 +8,7 @@ import (
 
 	"klatch/internal/budget"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/proto"
 )
 
@@ -56,12 +57,12 @@ func (a attributes) mergeInto(s *sessiondb.Session, mode mergeMode, held *budget
 // requireIn returns a ConflictError unless s has an object for every name in a, at any depth.
 func (a attributes) requireIn(s *sessiondb.Session, held *budget.Reservation) error {
 	for name, nested := range a {
-		err := sessiondb.ErrConflict
+		err := rules.ErrConflict
 		if old, exists := s.Peek(name); exists && old.Kind == proto.JSON && isObject(old.Data) {
 			_, err = merge(old.Data, nested, existingOnly, held)
 		}
-		if errors.Is(err, sessiondb.ErrConflict) {
-			return &sessiondb.ConflictError{Current: s.Version(), Attribute: name}
+		if errors.Is(err, rules.ErrConflict) {
+			return &rules.ConflictError{Current: s.Version(), Attribute: name}
 		}
 		if err != nil {
 			return err
@@ -102,7 +103,7 @@ func appendMerged(text []byte, target, patch jsonValue, at level) (_ []byte, err
 	at.depth++
 	if at.depth > maxPatchDepth {
 		return nil, fmt.Errorf("%w: a merge patch may nest objects %d deep; replace the whole attribute instead",
-			sessiondb.ErrInvalid, maxPatchDepth)
+			rules.ErrInvalid, maxPatchDepth)
 	}
 	count := countMembers(target) + countMembers(patch)
 	at.members += count
@@ -113,7 +114,7 @@ func appendMerged(text []byte, target, patch jsonValue, at level) (_ []byte, err
 	for _, m := range pairMembers(target, patch, count) {
 		switch {
 		case at.mode == existingOnly && m.patch.raw != "" && !m.old.isObject():
-			return nil, sessiondb.ErrConflict
+			return nil, rules.ErrConflict
 		case at.mode == deleteOnly && (m.old.raw == "" || m.patch.isObject() && !m.old.isObject()):
 			m.patch = jsonValue{}
 		}

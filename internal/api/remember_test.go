@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 )
 
 const (
@@ -66,7 +66,7 @@ func TestEveryLogoutEndsTheRememberToken(t *testing.T) {
 			r.expect(200, "POST", rotatePath, `{"logoutOthers":true}`, laptop, shop)
 		},
 		"eviction": func(r *rig, _ device) {
-			r.limitSessions(1, sessiondb.DropOldest)
+			r.limitSessions(1, rules.DropOldest)
 			r.logIn(shop)
 		},
 		"delete after a rotation": func(r *rig, d device) {
@@ -100,7 +100,7 @@ func TestEveryLogoutEndsTheRememberToken(t *testing.T) {
 func TestRememberTokenOutlivesWhatIsNoLogout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
-		r.limitSessions(2, sessiondb.Refuse)
+		r.limitSessions(2, rules.Refuse)
 		phone, laptop := r.rememberedDevice(), r.rememberedDevice()
 		if got := len(r.devices(shop)); got != 2 {
 			t.Errorf("ann has %d devices, want 2", got)
@@ -147,7 +147,7 @@ func TestLoginByTokenDoesNotUndoALogout(t *testing.T) {
 func TestDeviceKeepsItsTokenWhenItEvictsItsOwnSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
-		r.limitSessions(1, sessiondb.DropOldest)
+		r.limitSessions(1, rules.DropOldest)
 		d := r.rememberedDevice()
 		time.Sleep(time.Minute)
 		for range 3 {
@@ -166,7 +166,7 @@ func TestDeviceKeepsItsTokenWhenItEvictsItsOwnSession(t *testing.T) {
 func TestOverlappingTabsOfOneDeviceAreAllServed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
-		r.limitSessions(1, sessiondb.DropOldest)
+		r.limitSessions(1, rules.DropOldest)
 		d := r.rememberedDevice()
 		use := func(cookie string) {
 			r.expect(204, "PUT", rememberPath, fmt.Sprintf(`{"token":%q}`, d.token), cookie, shop)

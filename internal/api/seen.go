@@ -6,15 +6,16 @@ import (
 	"errors"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 )
 
 // digests is the opaque field "seen", which clients carry from a read to a save.
-type digests sessiondb.Digests
+type digests rules.Digests
 
 // update sets the digests of the named attributes to those in s.
 func (d digests) update(s *sessiondb.Session, names []string) {
 	for _, name := range names {
-		d[name] = sessiondb.DigestOf(s.Peek(name))
+		d[name] = rules.DigestOf(s.Peek(name))
 	}
 }
 

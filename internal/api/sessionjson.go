@@ -12,6 +12,7 @@ import (
 	"github.com/tidwall/gjson"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/proto"
 )
 
@@ -32,8 +33,8 @@ const maxPooledResponse = 256 << 10
 type sessionBody struct {
 	*sessiondb.Session
 	secret   sessiondb.Secret
-	previous proto.Version     // the version that a save was applied to
-	result   *sessiondb.Result // of a save that has named a snapshot
+	previous proto.Version // the version that a save was applied to
+	result   *rules.Result // of a save that has named a snapshot
 	seen     digests
 	replaced bool          // the session has been rotated since it had the request's secret
 	lock     proto.Version // a new lock's token; the body is then {"token": …, "session": …}
@@ -53,8 +54,8 @@ func (c Call) writeSession(status int, body sessionBody) error {
 	}
 	// After a minimal response, the client has still not seen the changes of other requests.
 	needsSeen := body.result == nil && (body.seen == nil || !body.minimal)
-	if needsSeen && c.sessions.Settings().Conflict == sessiondb.Strict {
-		body.seen = digests(sessiondb.DigestsOf(body.Attributes()))
+	if needsSeen && c.sessions.Settings().Conflict == rules.Strict {
+		body.seen = digests(rules.DigestsOf(body.Attributes()))
 	}
 	contentType := "application/json"
 	if body.binary {

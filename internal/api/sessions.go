@@ -19,6 +19,7 @@ import (
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
 	"klatch/internal/sessiondb/races"
+	"klatch/internal/sessiondb/rules"
 	"klatch/proto"
 )
 
@@ -173,7 +174,7 @@ func (c Call) save(ch *change) error {
 	case err == nil:
 		body.result = ch.result(body.LastSave())
 	case errors.Is(err, record.ErrApplied) && req.ID != "": // otherwise applyOnce replays the response
-		body.result = ch.result(sessiondb.Repeated())
+		body.result = ch.result(rules.Repeated())
 		body.previous = 0 // other writes may have followed
 		body.Session, err = c.loadApplied()
 	}
@@ -243,7 +244,7 @@ func (c Call) deleteSession() error {
 		return err
 	}
 	lease, _ := c.namedLock() // not even a malformed token keeps a logout out
-	opts := sessiondb.DeleteOptions{
+	opts := rules.DeleteOptions{
 		Proof: c.Request.Header.Get(proofHeader), IfMatch: condition, Handled: handled, Lease: lease,
 	}
 	deleted, err := c.sessions.DeleteWith(c.writeContext(), c.id, opts)
@@ -280,7 +281,7 @@ func (c Call) writeOptions(ch *change) (sessiondb.LoadOptions, sessiondb.Request
 	req.ID = ch.request
 	req.Snapshot = ch.snapshot
 	req.Response = ch.response
-	req.Seen = sessiondb.Digests(ch.Seen)
+	req.Seen = rules.Digests(ch.Seen)
 	return load, req, cmp.Or(loadErr, reqErr)
 }
 
@@ -313,9 +314,9 @@ func (c Call) commitOptions() (opts sessiondb.Request, err error) {
 	switch c.query.Get("conflict") {
 	case "":
 	case "merge":
-		opts.Conflict = sessiondb.Merge
+		opts.Conflict = rules.Merge
 	case "strict":
-		opts.Conflict = sessiondb.Strict
+		opts.Conflict = rules.Strict
 	default:
 		return opts, problem.BadRequest("Query parameter conflict: use merge or strict.")
 	}

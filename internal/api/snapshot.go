@@ -11,6 +11,7 @@ import (
 	"klatch/internal/http/problem"
 	"klatch/internal/sessiondb"
 	"klatch/internal/sessiondb/races"
+	"klatch/internal/sessiondb/rules"
 	"klatch/proto"
 )
 
@@ -62,7 +63,7 @@ func (c Call) readSnapshot(ch *change, trailer []byte) error {
 	}
 	c.tenant.WarnOfIgnoredSettings(body.Framework)
 	ch.Snapshot = nil // it may be large
-	ch.response = sessiondb.Response{
+	ch.response = rules.Response{
 		Route:    races.Route{Framework: body.Framework, Method: body.Method, Path: body.Route},
 		Status:   body.Status,
 		Deferred: body.Deferred,
@@ -78,7 +79,7 @@ func (c Call) allowsDryRun(ch *change) bool {
 	return keepsLock && c.Request.Pattern == savePath && !ch.Clear && ch.User == nil
 }
 
-func (b *snapshotBody) decode(trailer []byte) (*sessiondb.Snapshot, error) {
+func (b *snapshotBody) decode(trailer []byte) (*rules.Snapshot, error) {
 	version, versionErr := proto.ParseVersion(b.Version)
 	saved, savedErr := proto.ParseVersion(cmp.Or(b.Saved, "0"))
 	binary, err := b.Binary.slice(trailer)
@@ -93,8 +94,8 @@ func (b *snapshotBody) decode(trailer []byte) (*sessiondb.Snapshot, error) {
 	case len(b.Bookkeeping) > maxBookkeeping:
 		return nil, problem.BadRequest(`Field "snapshot.bookkeeping" may have %d names.`, maxBookkeeping)
 	}
-	snapshot := &sessiondb.Snapshot{
-		Position:    sessiondb.Position{Version: version, Saved: saved},
+	snapshot := &rules.Snapshot{
+		Position:    rules.Position{Version: version, Saved: saved},
 		Bookkeeping: b.Bookkeeping,
 		VersionOnly: b.Attributes == nil,
 		ByAttribute: b.ByAttribute,
@@ -104,7 +105,7 @@ func (b *snapshotBody) decode(trailer []byte) (*sessiondb.Snapshot, error) {
 	if snapshot.VersionOnly {
 		return snapshot, nil
 	}
-	snapshot.Reads = sessiondb.Reads{Names: b.Read, Listed: b.Listed != "", All: b.Listed == "values", Unknown: b.Whole}
+	snapshot.Reads = rules.Reads{Names: b.Read, Listed: b.Listed != "", All: b.Listed == "values", Unknown: b.Whole}
 	values := make(map[string]sessiondb.Value, len(b.Attributes)+len(binary))
 	for name, text := range b.Attributes {
 		values[name] = sessiondb.JSON(text)
@@ -128,7 +129,7 @@ func (c Call) mergesUnchecked(ch *change) bool {
 }
 
 // result returns the result to put in the response, or nil if the change has named no snapshot.
-func (ch *change) result(of sessiondb.Result) *sessiondb.Result {
+func (ch *change) result(of rules.Result) *rules.Result {
 	if ch.snapshot == nil {
 		return nil
 	}
@@ -136,7 +137,7 @@ func (ch *change) result(of sessiondb.Result) *sessiondb.Result {
 }
 
 // appendResult appends the fields of a save's result to an unterminated object.
-func appendResult(text []byte, result *sessiondb.Result) []byte {
+func appendResult(text []byte, result *rules.Result) []byte {
 	text = fmt.Appendf(text, `,"outcome":"%s"`, result.Outcome)
 	if result.Attribute != "" {
 		text = gjson.AppendJSONString(append(text, `,"attribute":`...), result.Attribute)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 )
 
 // naming returns a change with the given fields, whose snapshot has the version of a response and more fields.
@@ -129,7 +130,7 @@ func TestSaveByAttributeIsValidatedAcrossLoginAndUnderStrict(t *testing.T) {
 	proof := "Klatch-Proof: " + read.header.Get("Klatch-Proof")
 	r.expectProblem(409, "conflict", "POST", save, read.naming(own, byAttribute), cookie, proof)
 
-	r.api.Service.Tenants.(only).Sessions = *r.manager.Tenant("strict", sessiondb.Settings{Conflict: sessiondb.Strict})
+	r.api.Service.Tenants.(only).Sessions = *r.manager.Tenant("strict", sessiondb.Settings{Conflict: rules.Strict})
 	cookie = r.start(`{"cart":0,"theme":0}`)
 	read = r.read(cookie)
 	r.expect(200, "POST", save, read.naming(`"attributes":{"cart":1}`, ""), cookie)

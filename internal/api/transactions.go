@@ -11,7 +11,7 @@ import (
 
 	"klatch/internal/document"
 	"klatch/internal/http/problem"
-	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/telemetry/redact"
 	"klatch/proto"
 	"klatch/store"
@@ -136,7 +136,7 @@ func (d *documentWrite) change() (document.Change, error) {
 	if contents != 1 {
 		return change, errors.New("a write needs one of json, base64 and delete")
 	}
-	if d.TTL != duration(sessiondb.Never) {
+	if d.TTL != duration(rules.Never) {
 		draft.TTL = time.Duration(d.TTL)
 	}
 	return change, nil

@@ -25,6 +25,7 @@ import (
 	"klatch/internal/record"
 	"klatch/internal/record/quota"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/sessionhttp"
 	"klatch/internal/tenant"
 	"klatch/store"
@@ -84,7 +85,7 @@ type Config struct {
 	ProbePrefix    string
 
 	// SessionsOf is the application for which the node's own middleware acts. The default is the one named "default".
-	SessionsOf sessiondb.Application
+	SessionsOf rules.Application
 
 	Application bool // the node is embedded in a Go program; see proto.NodeMeta
 	// FieldOf returns the Go expression by which such a program gives the setting with this key; see Ref.

@@ -10,6 +10,7 @@ import (
 
 	"klatch/internal/events"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit/netsim"
 	"klatch/proto"
@@ -93,7 +94,7 @@ func (s *simulation) wantLogoutToEndStream(a, b *machine) {
 	defer s.clients.Wait()
 	limit, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	if err := b.running().sessions.Watch(limit, id, loaded, false); !errors.Is(err, sessiondb.ErrGone) {
+	if err := b.running().sessions.Watch(limit, id, loaded, false); !errors.Is(err, rules.ErrGone) {
 		s.t.Errorf("found by the stream: after %s, it ends with %v, want ErrGone", request, err)
 	}
 }

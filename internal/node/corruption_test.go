@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
 )
@@ -46,7 +47,7 @@ func TestStartToleratesCorruptRecords(t *testing.T) {
 	}
 	awaitState(t, second, "ready")
 	if _, err := second.Sessions().Load(t.Context(), old.ID(), sessiondb.LoadOptions{}); !errors.Is(err,
-		sessiondb.ErrCorrupt) {
+		rules.ErrCorrupt) {
 		t.Errorf("Load(old session) = %v, want ErrCorrupt", err)
 	}
 	if _, err := second.Sessions().Create(t.Context(), sessiondb.Draft{User: "ann"}); err != nil {

@@ -25,6 +25,7 @@ import (
 	"klatch/internal/membership/liveness"
 	"klatch/internal/secret"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/storage/encryption"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit"
@@ -168,7 +169,7 @@ func (s *site) wantLogoutSeen(on, by *Node) {
 	_, err = on.sessions.Delete(ctx, created.ID())
 	noError(s.t, err)
 	_, err = by.sessions.Load(ctx, created.ID(), sessiondb.LoadOptions{})
-	if !errors.Is(err, sessiondb.ErrNotFound) {
+	if !errors.Is(err, rules.ErrNotFound) {
 		s.t.Errorf("Load() on %s after a logout on %s = %v, want ErrNotFound", by.Name(), on.Name(), err)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"klatch/cluster"
 	"klatch/internal/config"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit/netsim"
 	"klatch/proto"
@@ -102,7 +103,7 @@ func TestRollbackRevokesLocksWithoutRepeatingTheirTokens(t *testing.T) {
 		time.Sleep(time.Second)
 		r.rollBack(before)
 		s.Set("late", sessiondb.Bytes([]byte("1")))
-		if err := holder.Commit(ctx, s, sessiondb.Request{Lease: lost}); !errors.Is(err, sessiondb.ErrLockLost) {
+		if err := holder.Commit(ctx, s, sessiondb.Request{Lease: lost}); !errors.Is(err, rules.ErrLockLost) {
 			r.t.Errorf("Commit() under the lost lock = %v, want ErrLockLost", err)
 		}
 		if token, _, err := next.Locker().AcquireForClient(ctx, id, sessiondb.LeaseOptions{Wait: -1}); err != nil ||

@@ -18,6 +18,7 @@ import (
 	"klatch/internal/node"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/tenant"
 	"klatch/internal/testkit/netsim"
 	"klatch/proto"
@@ -146,7 +147,7 @@ func lieToNodes(r *rig, seed uint64) {
 				t.Errorf("%s: epoch %d, error %v, want %d", n.name, epoch, err, receipt.Epoch)
 			}
 			if _, err := e.sessions.Locker().Acquire(ctx, held, sessiondb.LeaseOptions{Wait: -1}); !errors.Is(err,
-				sessiondb.ErrLocked) {
+				rules.ErrLocked) {
 				t.Errorf("%s: Acquire(held lease) = %v, want ErrLocked", n.name, err)
 			}
 		}
@@ -197,7 +198,7 @@ func TestForgedLeaveReleasesNoLock(t *testing.T) {
 			}
 			time.Sleep(10 * time.Millisecond)
 			if _, err := victim.running().sessions.Locker().Acquire(context.Background(), id,
-				sessiondb.LeaseOptions{Wait: -1}); !errors.Is(err, sessiondb.ErrLocked) {
+				sessiondb.LeaseOptions{Wait: -1}); !errors.Is(err, rules.ErrLocked) {
 				t.Fatalf("Acquire(held lock) = %v, want ErrLocked", err)
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"klatch/internal/config"
 	"klatch/internal/sessiondb"
 	"klatch/internal/sessiondb/journal"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit/logouts"
 	"klatch/proto"
 	"klatch/store"
@@ -159,7 +160,7 @@ func TestReplayedRevocationSparesOtherApplications(t *testing.T) {
 	t.Parallel()
 	inRig(t, 2, func(r *rig) {
 		in := func(n *machine, name string) *sessiondb.Manager {
-			application, err := sessiondb.NewApplication(name)
+			application, err := rules.NewApplication(name)
 			noError(r.t, err)
 			return n.sessions().For(application)
 		}

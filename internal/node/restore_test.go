@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
 	"klatch/store"
@@ -54,7 +55,7 @@ func TestNodesWaitForTheEndOfARestore(t *testing.T) {
 	setID("restored-2")
 	awaitProblem(t, n, health.StoreRolledBack, true)
 	if _, err := n.Sessions().Load(t.Context(), made.ID(), sessiondb.LoadOptions{}); !errors.Is(err,
-		sessiondb.ErrNotFound) {
+		rules.ErrNotFound) {
 		t.Errorf("Load() after the restore = %v, want ErrNotFound", err)
 	}
 }
@@ -97,7 +98,7 @@ func TestNodeThatMissesARestoreWritesNothingIntoIt(t *testing.T) {
 	awaitProblem(t, n, health.StoreRolledBack, true)
 	awaitState(t, n, "ready")
 	_, err = n.Sessions().Update(t.Context(), made.ID(), sessiondb.LoadOptions{},
-		sessiondb.Request{Conflict: sessiondb.Strict},
+		sessiondb.Request{Conflict: rules.Strict},
 		func(s *sessiondb.Session) error {
 			s.Set("later", sessiondb.Value{Data: []byte("1")})
 			return nil

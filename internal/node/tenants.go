@@ -19,6 +19,7 @@ import (
 	"klatch/internal/http/traffic"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/sessionhttp"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/telemetry/redact"
@@ -75,7 +76,7 @@ type Tenants struct {
 	paused        func() bool // reports whether store access is suspended
 	blameCPU      func(error) error
 
-	application sessiondb.Application  // for which the session middleware and the Go API act
+	application rules.Application      // for which the session middleware and the Go API act
 	contextKey  sessionhttp.ContextKey // finds the tenant of a request
 	onPlainHTTP func(*http.Request)    // warns about non-Secure cookies, once across all tenants
 	requestLog  *zap.Logger            // shared by all middleware; sampled to 10 identical messages a minute
@@ -183,7 +184,7 @@ func (s *services) startTenants() {
 	s.tenants = &Tenants{
 		hosts: config.Hosts, traffic: meter, paused: s.storage.observed.Refuses,
 		onPlainHTTP: warnOnce(logger), requestLog: requestLog, blameCPU: s.storage.observed.BlameCPU,
-		application: cmp.Or(config.SessionsOf, sessiondb.Default()),
+		application: cmp.Or(config.SessionsOf, rules.Default()),
 	}
 	s.tenants.defaultTenant = &Tenant{
 		Policy: s.tenants.sessionPolicy(config),
@@ -319,7 +320,7 @@ func (n *Node) ByTenant(serve func(*Tenant, http.ResponseWriter, *http.Request))
 func (s *Tenants) sessionPolicy(c *config.Config) *sessionhttp.Policy {
 	opts := c.Cookie
 	opts.Level, opts.OnPlainHTTP = c.Session.Consistency, s.onPlainHTTP
-	if c.Session.Locking != sessiondb.Exclusive && len(c.Session.Exclusive) > 0 {
+	if c.Session.Locking != rules.Exclusive && len(c.Session.Exclusive) > 0 {
 		opts.Exclusive = c.Session.Exclusive.MayMatch
 	}
 	opts.ReadOnly = c.Session.ReadOnly.MustMatch
@@ -329,8 +330,8 @@ func (s *Tenants) sessionPolicy(c *config.Config) *sessionhttp.Policy {
 			zap.String("path", redact.URL(r.URL.Path)), zap.Error(err))
 	}
 	opts.OnError = func(w http.ResponseWriter, r *http.Request, err error) {
-		if errors.Is(err, sessiondb.ErrTooLarge) || errors.Is(err, session.ErrReadOnly) ||
-			errors.Is(err, sessiondb.ErrInvalid) {
+		if errors.Is(err, rules.ErrTooLarge) || errors.Is(err, session.ErrReadOnly) ||
+			errors.Is(err, rules.ErrInvalid) {
 			opts.OnInvalid(r, err)
 		}
 		err = s.blameCPU(err)
@@ -338,8 +339,8 @@ func (s *Tenants) sessionPolicy(c *config.Config) *sessionhttp.Policy {
 			onError(w, r, err)
 			return
 		}
-		if errors.Is(err, sessiondb.ErrTooLarge) {
-			err = sessiondb.ErrTooLarge // the names of the attributes are for the log, not for the visitor
+		if errors.Is(err, rules.ErrTooLarge) {
+			err = rules.ErrTooLarge // the names of the attributes are for the log, not for the visitor
 		}
 		problem.Of(err).WriteToVisitor(w, r)
 	}

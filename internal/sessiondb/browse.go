@@ -8,6 +8,7 @@ import (
 
 	"klatch/internal/record"
 	"klatch/internal/record/pager"
+	"klatch/internal/sessiondb/rules"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -55,15 +56,15 @@ func (m *Manager) Browse(ctx context.Context, filter Filter, paging pager.Paging
 		return pager.Page[Summary]{}, err
 	}
 	labels := map[string]string{}
-	pick := func(found pager.Listed[*revision]) (Summary, bool) {
+	pick := func(found pager.Listed[*rules.Revision]) (Summary, bool) {
 		r := found.Value
-		expires, _ := r.deadline()
+		expires, _ := r.Deadline()
 		s := Summary{
 			ID: found.Key.ID, User: r.User, Label: labels[found.Key.ID], Route: r.Route,
 			Created: r.Created, LastAccess: r.LastAccess, Expires: expires,
 			Application: r.Application.String(), Bytes: found.Bytes, userEpoch: r.UserEpoch,
 		}
-		return s, r.listed(m.application, epoch) && filter.matches(s, now)
+		return s, r.IsListed(m.application, epoch) && filter.matches(s, now)
 	}
 	prefix := pager.Prefix(m.tenant, proto.KindSession, filter.IDPrefix)
 	var page pager.Page[Summary]
@@ -71,7 +72,7 @@ func (m *Manager) Browse(ctx context.Context, filter Filter, paging pager.Paging
 		page, err = pager.List(ctx, m.sessions.table, prefix, paging, pick)
 	} else {
 		var ids []string
-		err = m.Users().readEach(ctx, []string{filter.User}, func(_ string, user *userRecord) {
+		err = m.Users().readEach(ctx, []string{filter.User}, func(_ string, user *rules.User) {
 			for _, listed := range user.Sessions {
 				ids = append(ids, listed.ID)
 				labels[listed.ID] = listed.Label
@@ -85,12 +86,6 @@ func (m *Manager) Browse(ctx context.Context, filter Filter, paging pager.Paging
 		page.Items, err = m.Users().withoutRevoked(ctx, page.Items)
 	}
 	return page, err
-}
-
-// listed reports whether an application's listings show the record, given the tenant's current epoch. A rotated session
-// is listed only under its new ID.
-func (r *revision) listed(a Application, epoch proto.Version) bool {
-	return r.isLive() && r.TenantEpoch == epoch && a.sees(r.Session)
 }
 
 // UserSummary describes a user who has live sessions.
@@ -109,7 +104,7 @@ func (u UserIndex) Browse(ctx context.Context, prefix string, paging pager.Pagin
 	if err != nil {
 		return pager.Page[UserSummary]{}, err
 	}
-	pick := func(user pager.Listed[*userRecord], follow pager.Follow) (UserSummary, bool) {
+	pick := func(user pager.Listed[*rules.User], follow pager.Follow) (UserSummary, bool) {
 		s := u.summarize(user, epoch, follow)
 		return s, s.Sessions > 0 && strings.HasPrefix(s.Name, prefix)
 	}
@@ -118,17 +113,18 @@ func (u UserIndex) Browse(ctx context.Context, prefix string, paging pager.Pagin
 
 // summarize reads a user's sessions. The user's record is not enough: it also lists sessions that have ended, and its
 // key may have only a hash of the name.
-func (u UserIndex) summarize(user pager.Listed[*userRecord], epoch proto.Version, follow pager.Follow) (s UserSummary) {
+func (u UserIndex) summarize(user pager.Listed[*rules.User], epoch proto.Version, follow pager.Follow) (s UserSummary) {
 	keys := make([]proto.Key, len(user.Value.Sessions))
 	for i, listed := range user.Value.Sessions {
-		keys[i] = sessionKey(u.tenant, listed.ID)
+		keys[i] = rules.SessionKey(u.tenant, listed.ID)
 	}
 	follow(keys, func(key proto.Key, stored store.Record) {
 		if stored.CAS == store.Absent {
 			return
 		}
 		r, live := u.sessions.table.DecodeLive(key, stored.Value)
-		if !live || !r.listed(u.application, epoch) || r.userKey() != user.Key || user.Value.revokesSession(r.Session) {
+		if !live || !r.IsListed(u.application, epoch) || r.UserKey() != user.Key ||
+			user.Value.RevokesSession(r.Session) {
 			return
 		}
 		s.Name = r.User
@@ -152,16 +148,16 @@ func (u UserIndex) withoutRevoked(ctx context.Context, sessions []Summary) ([]Su
 		}
 	}
 	slices.Sort(names)
-	err := u.readEach(ctx, slices.Compact(names), func(name string, user *userRecord) {
+	err := u.readEach(ctx, slices.Compact(names), func(name string, user *rules.User) {
 		sessions = slices.DeleteFunc(sessions, func(s Summary) bool {
-			return s.User == name && user.revokes(s.Application, s.userEpoch)
+			return s.User == name && user.Revokes(s.Application, s.userEpoch)
 		})
 	})
 	return sessions, err
 }
 
 // readEach calls visit for each of the distinct users. It bypasses the cache.
-func (u UserIndex) readEach(ctx context.Context, names []string, visit func(name string, user *userRecord)) error {
+func (u UserIndex) readEach(ctx context.Context, names []string, visit func(name string, user *rules.User)) error {
 	keys, nameOf := make([]proto.Key, len(names)), make(map[proto.Key]string, len(names))
 	for i, name := range names {
 		keys[i] = u.key(name)
@@ -169,7 +165,7 @@ func (u UserIndex) readEach(ctx context.Context, names []string, visit func(name
 	}
 	return pager.ReadEach(ctx, u.users.records.Store, keys, func(key proto.Key, stored store.Record) error {
 		if stored.CAS == store.Absent {
-			visit(nameOf[key], lostUser())
+			visit(nameOf[key], rules.LostUser())
 			return nil
 		}
 		user, err := u.users.table.Decode(key, stored.Value)
@@ -187,8 +183,8 @@ func (m *Manager) List(ctx context.Context, visit func(*Session) error) error {
 	if err != nil {
 		return err
 	}
-	pick := func(found pager.Listed[*revision]) (*storedRevision, bool) {
-		return &storedRevision{Value: found.Value, CAS: found.CAS}, found.Value.listed(m.application, epoch)
+	pick := func(found pager.Listed[*rules.Revision]) (*storedRevision, bool) {
+		return &storedRevision{Value: found.Value, CAS: found.CAS}, found.Value.IsListed(m.application, epoch)
 	}
 	ctx = store.WithSharedScan(ctx, &store.SharedScan{Through: m.key("")})
 	for paging := (pager.Paging{Limit: pager.MaxLimit}); ; {

@@ -2,12 +2,13 @@ package sessiondb
 
 import (
 	"errors"
-	"math"
 	"testing"
+
+	"klatch/internal/sessiondb/rules"
 )
 
 func TestAddAndAppendMergeUnderStrict(t *testing.T) {
-	onVirtualTime(t, func(o *Options) { o.Conflict = Strict }, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, func(o *Options) { o.Conflict = rules.Strict }, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		stale := n.load(1, id)
 		_, err := n.all[0].Update(t.Context(), id, LoadOptions{}, Request{}, func(s *Session) error {
@@ -27,27 +28,17 @@ func TestAddAndAppendMergeUnderStrict(t *testing.T) {
 	})
 }
 
-func TestAddSaturates(t *testing.T) {
-	for _, c := range [][3]int64{
-		{math.MaxInt64, 1, math.MaxInt64}, {math.MinInt64, -1, math.MinInt64}, {-1, 2, 1}, {5, 0, 5},
-	} {
-		if got := plus(c[0], c[1]); got != c[2] {
-			t.Errorf("plus(%d, %d) = %d, want %d", c[0], c[1], got, c[2])
-		}
-	}
-}
-
 func TestStrictCoversClearAndLogin(t *testing.T) {
-	onVirtualTime(t, func(o *Options) { o.Conflict = Strict }, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, func(o *Options) { o.Conflict = rules.Strict }, func(t *testing.T, n *nodes) {
 		theirs := n.create(0, nil)
 		mine := n.load(1, theirs.ID())
 		theirs.Set("a", Bytes([]byte("theirs")))
 		n.succeed(nil, n.all[0].Commit(t.Context(), theirs, Request{}))
 		mine.Replace(nil)
-		if err := n.all[1].Commit(t.Context(), mine, Request{}); !errors.Is(err, ErrConflict) {
+		if err := n.all[1].Commit(t.Context(), mine, Request{}); !errors.Is(err, rules.ErrConflict) {
 			t.Errorf("Commit() = %v, want a conflict", err)
 		}
-		if _, err := n.all[1].Rotate(t.Context(), mine, Login{User: "ann"}); !errors.Is(err, ErrConflict) {
+		if _, err := n.all[1].Rotate(t.Context(), mine, Login{User: "ann"}); !errors.Is(err, rules.ErrConflict) {
 			t.Errorf("Rotate() = %v, want a conflict", err)
 		}
 	})

@@ -5,33 +5,34 @@ import (
 	"time"
 
 	"klatch/internal/sessiondb/races"
+	"klatch/internal/sessiondb/rules"
 	"klatch/proto"
 )
 
-// This file reports the conflicts that rules_validate.go and rules_loss.go find.
+// This file reports the conflicts that rules/validate.go and rules/loss.go find.
 
 // racingMemory is how long after a conflict its tenant is named in the node's status.
 const racingMemory = time.Hour
 
 // NoteConflict lists a save that has ended with result or err, if it has lost or won a race. It then completes the
 // Result, which is that of the RaceError if err is one. Other packages call it only after [Manager.ValidateDecoded].
-func (m *Manager) NoteConflict(route races.Route, result *Result, err error) {
+func (m *Manager) NoteConflict(route races.Route, result *rules.Result, err error) {
 	if err != nil {
-		lost, ok := errors.AsType[*RaceError](err)
-		if !ok || lost.unlisted {
+		lost, ok := errors.AsType[*rules.RaceError](err)
+		if !ok || lost.Unlisted {
 			return
 		}
 		result = &lost.Result
 	}
 	entry := races.Entry{Route: route, Attribute: result.Attribute}
 	switch result.Outcome {
-	case Saved:
+	case rules.Saved:
 		return
-	case Overwritten:
+	case rules.Overwritten:
 		entry.Overwritten = 1
-	case Dropped, Ended:
+	case rules.Dropped, rules.Ended:
 		entry.Dropped = 1
-	case Refused:
+	case rules.Refused:
 		entry.Refused = 1
 	}
 	entry.Last = m.Now().UTC()

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit/fake"
 	"klatch/store"
 )
@@ -148,7 +149,7 @@ func TestLoginsOfOneUserStarveNoOtherRequest(t *testing.T) {
 			return err
 		},
 		"LongerTimeouts": func(ctx context.Context, m *Manager, s *Session) error {
-			return errors.Join(s.SetTimeouts(Never, Never), m.Commit(ctx, s, Request{}))
+			return errors.Join(s.SetTimeouts(rules.Never, rules.Never), m.Commit(ctx, s, Request{}))
 		},
 		"LogoutAndDevices": func(ctx context.Context, m *Manager, s *Session) error {
 			if _, err := m.Delete(ctx, s.ID()); err != nil {
@@ -201,15 +202,15 @@ func TestLoginReadsFewSessionsUnderLargeLimit(t *testing.T) {
 func TestLoginAtLimitWithUnnoticedEnd(t *testing.T) {
 	for _, test := range []struct {
 		limit     int
-		overLimit OverLimit
+		overLimit rules.OverLimit
 		ended     int // index of the session
 		wantLive  int
 	}{
-		{maxExactLimit, DropOldest, 20, maxExactLimit},
-		{maxExactLimit, Refuse, 20, maxExactLimit},
-		{maxExactLimit + 1, DropOldest, 20, maxExactLimit}, // the oldest is evicted early
-		{maxExactLimit + 1, DropOldest, 0, maxExactLimit + 1},
-		{maxExactLimit + 1, Refuse, 20, maxExactLimit + 1},
+		{maxExactLimit, rules.DropOldest, 20, maxExactLimit},
+		{maxExactLimit, rules.Refuse, 20, maxExactLimit},
+		{maxExactLimit + 1, rules.DropOldest, 20, maxExactLimit}, // the oldest is evicted early
+		{maxExactLimit + 1, rules.DropOldest, 0, maxExactLimit + 1},
+		{maxExactLimit + 1, rules.Refuse, 20, maxExactLimit + 1},
 	} {
 		configure := func(o *Options) { o.MaxSessions, o.OverLimit = test.limit, test.overLimit }
 		onVirtualTime(t, configure, func(t *testing.T, n *nodes) {
@@ -221,7 +222,8 @@ func TestLoginAtLimitWithUnnoticedEnd(t *testing.T) {
 			if got := len(n.devices(2, "ann")); got != test.wantLive {
 				t.Errorf("%+v: got %d live sessions", test, got)
 			}
-			if err := createAsAnn(t.Context(), n.all[1]); errors.Is(err, ErrTooMany) != (test.overLimit == Refuse) {
+			err := createAsAnn(t.Context(), n.all[1])
+			if errors.Is(err, rules.ErrTooMany) != (test.overLimit == rules.Refuse) {
 				t.Errorf("%+v: the next login returned %v", test, err)
 			}
 		})

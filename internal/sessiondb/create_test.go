@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit/fake"
 	"klatch/store"
 )
@@ -62,7 +63,8 @@ func TestCreateLateWriteDoesNotResurrect(t *testing.T) {
 
 func TestSuppliedSecretMakesRetriesIdempotent(t *testing.T) {
 	for _, kind := range []string{"create", "login", "rotation"} {
-		onVirtualTime(t, func(o *Options) { o.MaxSessions, o.OverLimit = 1, Refuse }, func(t *testing.T, n *nodes) {
+		onlyOne := func(o *Options) { o.MaxSessions, o.OverLimit = 1, rules.Refuse }
+		onVirtualTime(t, onlyOne, func(t *testing.T, n *nodes) {
 			secret, cookie := newSecret(), n.create(0, nil).Token()
 			send := func(m *Manager, request string) error {
 				if kind == "create" {
@@ -90,7 +92,7 @@ func TestSuppliedSecretMakesRetriesIdempotent(t *testing.T) {
 				}
 				time.Sleep(time.Duration(i) * 9 * time.Second)
 			}
-			if err := send(n.all[1], "another"); !errors.Is(err, ErrExists) {
+			if err := send(n.all[1], "another"); !errors.Is(err, rules.ErrExists) {
 				t.Errorf("another %s with the secret = %v, want ErrExists", kind, err)
 			}
 			n.expectContent(n.load(1, secret.ID()), map[string]string{"n": "1"})
@@ -99,7 +101,7 @@ func TestSuppliedSecretMakesRetriesIdempotent(t *testing.T) {
 			}
 			time.Sleep(retryWindow / 2)
 			arrive()
-			if err := send(n.all[2], "first"); !errors.Is(err, ErrExists) {
+			if err := send(n.all[2], "first"); !errors.Is(err, rules.ErrExists) {
 				t.Errorf("%s retried after a logout = %v, want ErrExists", kind, err)
 			}
 			n.expectGone(0, secret.ID())
@@ -108,7 +110,7 @@ func TestSuppliedSecretMakesRetriesIdempotent(t *testing.T) {
 }
 
 func TestCreateRetryIsIndexedOnce(t *testing.T) {
-	onVirtualTime(t, func(o *Options) { o.MaxSessions, o.OverLimit = 1, Refuse }, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, func(o *Options) { o.MaxSessions, o.OverLimit = 1, rules.Refuse }, func(t *testing.T, n *nodes) {
 		n.losePut(1)
 		s := n.login(0, "anna", "phone")
 		if got := n.devices(1, "anna"); len(got) != 1 || got[0] != s.ID() || n.listed("anna") != 1 {

@@ -6,6 +6,7 @@ import (
 	"errors"
 
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/storage/monitor"
 	"klatch/proto"
 	"klatch/store"
@@ -21,23 +22,8 @@ func ForLogout(ctx context.Context) context.Context { return monitor.WithLane(ct
 // Delete waits up to one second for all live nodes to invalidate their cache entries, and returns the names of those
 // that did not confirm. Within three seconds, such nodes revalidate their entries against the store.
 func (m *Manager) Delete(ctx context.Context, id string) (unconfirmed []string, err error) {
-	deleted, err := m.DeleteWith(ctx, id, DeleteOptions{})
+	deleted, err := m.DeleteWith(ctx, id, rules.DeleteOptions{})
 	return deleted.Unconfirmed, err
-}
-
-// DeleteOptions configures [Manager.DeleteWith].
-type DeleteOptions struct {
-	// Proof is the [Session.Proof] of the request's earlier read. If the ID has been rotated since that read, the
-	// session is deleted under its new ID.
-	Proof string
-	// IfMatch, unless zero, is the required version. A session at another version results in a ConflictError, and a
-	// missing session in ErrNotFound.
-	IfMatch proto.Version
-	// Handled means that the caller does the work of the session's listener itself. If there is a listener, the session
-	// is queued as that caller's [Claim]. All callers but the one that ends it get ErrNotFound.
-	Handled bool
-	// Lease is the caller's lock token, if it has one. It affects only Deleted.Intact.
-	Lease proto.Version
 }
 
 // Deleted is the result of [Manager.DeleteWith].
@@ -51,43 +37,43 @@ type Deleted struct {
 }
 
 // DeleteWith is like Delete, with options.
-func (m *Manager) DeleteWith(ctx context.Context, id string, opts DeleteOptions) (Deleted, error) {
-	deleted, err := m.delete(ctx, id, deletion{DeleteOptions: opts, began: m.Begin(m.Now())})
-	if opts.IfMatch == 0 && !opts.Handled && errors.Is(err, ErrNotFound) {
+func (m *Manager) DeleteWith(ctx context.Context, id string, opts rules.DeleteOptions) (Deleted, error) {
+	deleted, err := m.delete(ctx, id, rules.Deletion{DeleteOptions: opts, Began: m.Begin(m.Now())})
+	if opts.IfMatch == 0 && !opts.Handled && errors.Is(err, rules.ErrNotFound) {
 		err = nil
 	}
 	return deleted, err
 }
 
 // delete ends a session and notifies all nodes.
-func (m *Manager) delete(ctx context.Context, id string, d deletion) (Deleted, error) {
-	if !ValidID(id) {
-		return Deleted{}, ErrNotFound
+func (m *Manager) delete(ctx context.Context, id string, d rules.Deletion) (Deleted, error) {
+	if !rules.ValidID(id) {
+		return Deleted{}, rules.ErrNotFound
 	}
 	ctx, cancel := record.Detach(ForLogout(ctx))
 	defer cancel()
 	barrier := store.NewBarrier(m.records.Store)
 	p, _, err := m.sessions.run(ctx,
-		func(level Level) (fetched, error) {
+		func(level Level) (rules.Fetched, error) {
 			read, err := m.readChain(ctx, id, level)
 			if err != nil {
 				return read, err
 			}
 			return read, m.endTokenBeforeDelete(ctx, read, d)
 		},
-		func(read fetched) (plan, error) { return m.rules().delete(read, d) })
+		func(read rules.Fetched) (rules.Plan, error) { return m.rules().Delete(read, d) })
 
-	target := p.unchanged
-	if len(p.sessions) > 0 {
-		target = p.sessions[0].Base
+	target := entryOf(p.Unchanged)
+	if len(p.Sessions) > 0 {
+		target = entryOf(p.Sessions[0].Base)
 	} else if target == nil { // the record is missing or unreadable
-		target = &storedRevision{Value: newRevision(m.key(id), &proto.Session{}), CAS: store.Any}
+		target = &storedRevision{Value: rules.NewRevision(m.key(id), &proto.Session{}), CAS: store.Any}
 	}
 	switch {
-	case err == nil && p.repeated:
-		err = ErrNotFound
-	case errors.Is(err, store.ErrNoSpace), errors.Is(err, ErrCorrupt):
-		p.intact = false
+	case err == nil && p.Repeated:
+		err = rules.ErrNotFound
+	case errors.Is(err, store.ErrNoSpace), errors.Is(err, rules.ErrCorrupt):
+		p.Intact = false
 		if d.IfMatch == 0 || target.CAS != store.Any {
 			err = m.sessions.erase(ctx, target, proto.Destroyed)
 		}
@@ -102,24 +88,24 @@ func (m *Manager) delete(ctx context.Context, id string, d deletion) (Deleted, e
 		if err == nil {
 			m.sessions.announceEnd(target.Value)
 		}
-	case errors.Is(err, ErrNotFound), errors.Is(err, record.ErrApplied):
+	case errors.Is(err, rules.ErrNotFound), errors.Is(err, record.ErrApplied):
 		// An earlier attempt with an unknown outcome may have done the work.
-		err = cmp.Or(record.AwaitDurable(ctx, barrier), ErrNotFound)
+		err = cmp.Or(record.AwaitDurable(ctx, barrier), rules.ErrNotFound)
 	}
-	if err != nil && !errors.Is(err, ErrNotFound) {
+	if err != nil && !errors.Is(err, rules.ErrNotFound) {
 		return Deleted{}, err
 	}
-	if d.Handled && !target.Value.isLive() { // the ID had already ended, so this caller has not ended the session
-		err = ErrNotFound
+	if d.Handled && !target.Value.IsLive() { // the ID had already ended, so this caller has not ended the session
+		err = rules.ErrNotFound
 	}
-	gone := proto.Invalidate{Key: target.Value.key, Version: m.records.Clock.Read(m.Now()), Dead: true}
+	gone := proto.Invalidate{Key: target.Value.Key, Version: m.records.Clock.Read(m.Now()), Dead: true}
 	// An unconditional write may have replaced a revision with a higher version than the tombstone's, which this node
 	// would otherwise keep in its cache.
 	m.sessions.table.Invalidate(gone)
-	deleted := Deleted{Unconfirmed: m.records.Confirm(ctx, gone), Receipt: p.receipt}
-	if len(p.sessions) > 0 && target.Value.isLive() {
+	deleted := Deleted{Unconfirmed: m.records.Confirm(ctx, gone), Receipt: p.Receipt}
+	if len(p.Sessions) > 0 && target.Value.IsLive() {
 		deleted.Last = view(target)
-		deleted.Intact = p.intact && err == nil
+		deleted.Intact = p.Intact && err == nil
 	}
 	return deleted, err
 }

@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/record/quota"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/storage/monitor"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit/fake"
@@ -25,7 +26,7 @@ func TestDeleteWithFailsIfSuccessorLookupFails(t *testing.T) {
 			t.Fatal(err)
 		}
 		n.store.Inject(fake.Get, fake.Fail(store.ErrUnavailable))
-		early := DeleteOptions{Proof: logout.Proof()}
+		early := rules.DeleteOptions{Proof: logout.Proof()}
 		if _, err := n.all[1].DeleteWith(t.Context(), logout.ID(), early); !errors.Is(err, store.ErrUnavailable) {
 			t.Errorf("DeleteWith() = %v, want ErrUnavailable", err)
 		}

@@ -16,6 +16,5 @@
 //     a rule needs.
 //   - Locker, UserIndex and Listeners.
 //   - table.go reads records. write.go has the one loop that commits them, and remind.go adds the reminders.
-//   - rules*.go decide, without I/O. Start with rules_save.go, which explains why a save after a login gets 409,
-//     and rules_validate.go, which has the rule for requests that overlap.
+//   - Package rules decides, without I/O. entry.go converts between its types and those of the record engine.
 package sessiondb

@@ -8,6 +8,7 @@ import (
 
 	"klatch/internal/record"
 	"klatch/internal/sessiondb/journal"
+	"klatch/internal/sessiondb/rules"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -138,8 +139,8 @@ func (t *epochTable) peek(tenant string) (epoch proto.Version, ok bool) {
 }
 
 // hasEnded reports whether this node knows, without a store read, that a LogoutAll has ended a session.
-func (t *epochTable) hasEnded(r *revision) bool {
-	epoch, _ := t.peek(r.key.Tenant)
+func (t *epochTable) hasEnded(r *rules.Revision) bool {
+	epoch, _ := t.peek(r.Key.Tenant)
 	return r.TenantEpoch < epoch // a session from a later epoch only shows that the cached one is stale
 }
 

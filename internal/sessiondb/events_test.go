@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
@@ -81,7 +82,8 @@ func TestEventsPublishedOnceAfterLostReply(t *testing.T) {
 			t.Fatal(err)
 		}
 		n.loseDeletes(1, nil)
-		if _, err := n.all[0].DeleteWith(t.Context(), other.ID(), DeleteOptions{IfMatch: other.Version()}); err != nil {
+		_, err := n.all[0].DeleteWith(t.Context(), other.ID(), rules.DeleteOptions{IfMatch: other.Version()})
+		if err != nil {
 			t.Fatal(err)
 		}
 		expiring := n.create(0, nil)

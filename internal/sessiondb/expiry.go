@@ -10,6 +10,7 @@ import (
 
 	"klatch/internal/clock"
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/storage/monitor"
 	"klatch/proto"
 	"klatch/store"
@@ -30,12 +31,12 @@ const (
 
 // scheduleExpiry sets a timer for a live session written by this node, so that subscribers get the expiry event even if
 // the session is never read again.
-func (t *sessionTable) scheduleExpiry(r *revision) {
-	if deadline, ok := r.deadline(); ok {
+func (t *sessionTable) scheduleExpiry(r *rules.Revision) {
+	if deadline, ok := r.Deadline(); ok {
 		now := t.records.Now()
-		t.deadlines.Set(r.key, now, now.Add(min(deadline.Sub(now), recheckAfter)), t.expire)
+		t.deadlines.Set(r.Key, now, now.Add(min(deadline.Sub(now), recheckAfter)), t.expire)
 	} else {
-		t.deadlines.Cancel(r.key)
+		t.deadlines.Cancel(r.Key)
 	}
 }
 
@@ -43,7 +44,7 @@ func (t *sessionTable) scheduleExpiry(r *revision) {
 // forward to when that deletion can no longer be in flight, so that the timer is not kept for a session that is gone.
 func (t *sessionTable) mayHaveEnded(key proto.Key) {
 	now := t.records.Now()
-	t.deadlines.Advance(key, now, now.Add(ttlSlack))
+	t.deadlines.Advance(key, now, now.Add(rules.TTLSlack))
 }
 
 // expire deletes the session if its deadline has passed, and otherwise rearms the timer. It waits for one of
@@ -53,7 +54,7 @@ func (t *sessionTable) expire(key proto.Key) {
 		entry, err := t.read(monitor.WithLane(ctx, monitor.BackgroundLane), key, record.Session)
 		if worthRepeating(err) {
 			t.repeatLater(key, t.expire)
-		} else if err == nil && entry.Value.isLive() && entry.Value.Writer == t.records.Writer {
+		} else if err == nil && entry.Value.IsLive() && entry.Value.Writer == t.records.Writer {
 			t.scheduleExpiry(entry.Value) // the last writer owns the timer
 		}
 	})
@@ -86,13 +87,13 @@ func (t *sessionTable) repeatLater(key proto.Key, attempt func(proto.Key)) {
 // reap ends a session that is no longer valid, and returns its tombstone. Of several nodes, only one succeeds
 // and publishes the event. The others get store.ErrConflict, as does a node that has missed a recent use of it.
 func (t *sessionTable) reap(
-	ctx context.Context, entry *storedRevision, revoker *userRecord, epoch proto.Version,
+	ctx context.Context, entry *storedRevision, revoker *rules.User, epoch proto.Version,
 ) (*storedRevision, error) {
-	p, cause := t.rules().reap(entry, revoker, epoch)
+	p, cause := t.rules().Reap(forRules(entry), revoker, epoch)
 	ended, err := t.commit(ctx, Latest, p, false)
 	switch {
 	case errors.Is(err, store.ErrNoSpace):
-		err = cmp.Or(t.erase(ctx, entry, cause), ErrNotFound)
+		err = cmp.Or(t.erase(ctx, entry, cause), rules.ErrNotFound)
 	case errors.Is(err, ErrOutcomeUnknown): // the caller is reading, and must not conclude that it may have written
 		err = fmt.Errorf("%w: ending the session: %v", store.ErrUnavailable, err)
 	}
@@ -101,15 +102,15 @@ func (t *sessionTable) reap(
 
 // erase deletes a record without a tombstone, which works even if the store is full.
 func (t *sessionTable) erase(ctx context.Context, entry *storedRevision, cause proto.Cause) error {
-	key := entry.Value.key
-	err := t.table.Delete(ctx, key, entry.CAS, entry.Value.endEvent(cause))
+	key := entry.Value.Key
+	err := t.table.Delete(ctx, key, entry.CAS, entry.Value.EndEvent(cause))
 	switch {
 	case err == nil:
 		t.ended(key)
 		t.unlistLater(entry.Value)
 	case errors.Is(err, store.ErrNotFound):
 		t.ended(key)
-		return ErrNotFound
+		return rules.ErrNotFound
 	case errors.Is(err, store.ErrAmbiguous):
 		t.mayHaveEnded(key)
 		t.wake(key)
@@ -119,14 +120,14 @@ func (t *sessionTable) erase(ctx context.Context, entry *storedRevision, cause p
 }
 
 // unlistLater removes a session from its user's list in the background. last is its revision from before it ended.
-func (t *sessionTable) unlistLater(last *revision) {
-	if last.User == "" || !last.isLive() {
+func (t *sessionTable) unlistLater(last *rules.Revision) {
+	if last.User == "" || !last.IsLive() {
 		return
 	}
-	if epoch, ok := t.epochs.peek(last.key.Tenant); ok && epoch != last.TenantEpoch {
+	if epoch, ok := t.epochs.peek(last.Key.Tenant); ok && epoch != last.TenantEpoch {
 		return // after a LogoutAll, sweep rewrites each user's list once for all of its sessions
 	}
-	t.unlistIDLater(last.userKey(), last.key.ID)
+	t.unlistIDLater(last.UserKey(), last.Key.ID)
 }
 
 // unlistIDLater removes the ID of a session that has ended from a user's list in the background.
@@ -139,11 +140,9 @@ func (t *sessionTable) unlistIDLater(user proto.Key, id string) {
 // abandon puts a tombstone on the new ID of a login whose outcome is unknown, so that the login cannot be applied
 // later. With store.Any, it also ends the session if the login has been applied.
 func (t *sessionTable) abandon(key proto.Key, cas store.CAS) {
-	r := t.rules()
-	tombstone := r.tombstone(newRevision(key, &proto.Session{Created: r.now, LastAccess: r.now, Nonce: newNonce()}))
-	r.stamp(tombstone)
-	write := r.newWrite(key, &storedRevision{CAS: cas}, tombstone)
-	t.cleanups.try(ttlSlack, func(ctx context.Context) {
+	write := writeOf(t.rules().Abandon(key, newNonce()))
+	write.Base = &storedRevision{CAS: cas}
+	t.cleanups.try(rules.TTLSlack, func(ctx context.Context) {
 		for {
 			_, err := t.table.Put(ctx, write)
 			if err == nil || errors.Is(err, store.ErrConflict) || clock.Sleep(ctx, time.Second) != nil {

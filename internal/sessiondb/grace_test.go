@@ -7,6 +7,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"klatch/internal/sessiondb/rules"
 )
 
 // Saves that wait for the lock must survive a rotation, without learning the new ID.
@@ -118,7 +120,7 @@ func TestLoginPreventsSessionFixation(t *testing.T) {
 				t.Fatal(err)
 			}
 			_, err := n.all[1].Rotate(t.Context(), attacker, login)
-			if !login.authenticates() && !errors.Is(err, ErrGone) || login.authenticates() && err != nil {
+			if !login.Authenticates() && !errors.Is(err, rules.ErrGone) || login.Authenticates() && err != nil {
 				t.Errorf("Rotate(%+v) = %v, want ErrGone without a login and nil with one", login, err)
 			}
 			if got := n.loadEarly(1, attacker); attacker.ID() != fixated && fmt.Sprint(content(got)) != "map[x:1]" ||
@@ -139,7 +141,8 @@ func TestProofCannotBeObtainedAfterLogin(t *testing.T) {
 		before := n.load(1, old).Proof()
 		n.rotate(0, s)
 		for proof, want := range map[string]error{
-			before: nil, n.loadLate(1, old).Proof(): ErrReplaced, s.Proof(): ErrReplaced, "forged": ErrReplaced,
+			before: nil, n.loadLate(1, old).Proof(): rules.ErrReplaced,
+			s.Proof(): rules.ErrReplaced, "forged": rules.ErrReplaced,
 		} {
 			load := LoadOptions{Proof: proof}
 			_, err := n.all[2].Update(t.Context(), old, load, Request{}, func(s *Session) error {
@@ -160,7 +163,7 @@ func TestSetUserBindsOnlyFreshSecrets(t *testing.T) {
 		old := s.ID()
 		n.rotate(0, s)
 		id := s.ID()
-		if _, err := m.SetUser(t.Context(), n.load(0, id), Login{User: "ann"}); !errors.Is(err, ErrNotFresh) {
+		if _, err := m.SetUser(t.Context(), n.load(0, id), Login{User: "ann"}); !errors.Is(err, rules.ErrNotFresh) {
 			t.Errorf("SetUser() by another request = %v, want ErrNotFresh", err)
 		}
 		_, err := m.SetUser(t.Context(), s, Login{User: "ann"})
@@ -174,7 +177,7 @@ func TestSetUserBindsOnlyFreshSecrets(t *testing.T) {
 			t.Errorf("unbinding = %v with %d listed sessions, want no user", err, n.listed("ann"))
 		}
 		set("1")(slow)
-		if err := n.all[1].Commit(t.Context(), slow, Request{}); !errors.Is(err, ErrGone) {
+		if err := n.all[1].Commit(t.Context(), slow, Request{}); !errors.Is(err, rules.ErrGone) {
 			t.Errorf("Commit() across a logout = %v, want ErrGone", err)
 		}
 		n.expectGone(2, old)

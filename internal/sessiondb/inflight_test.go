@@ -4,6 +4,8 @@ import (
 	"errors"
 	"testing"
 	"time"
+
+	"klatch/internal/sessiondb/rules"
 )
 
 // Holding a lease counts as activity, unless the lease is passive.
@@ -15,8 +17,8 @@ func TestLeaseKeepsSessionAlive(t *testing.T) {
 				t.Fatal(err)
 			}
 			time.Sleep(time.Minute)
-			if err := n.commit(l, "x", "1"); passive != errors.Is(err, ErrGone) &&
-				passive != errors.Is(err, ErrLockLost) || !passive && err != nil {
+			if err := n.commit(l, "x", "1"); passive != errors.Is(err, rules.ErrGone) &&
+				passive != errors.Is(err, rules.ErrLockLost) || !passive && err != nil {
 				t.Errorf("passive = %t: Commit() = %v, want an error only if passive", passive, err)
 			}
 			n.release(l)

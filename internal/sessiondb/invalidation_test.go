@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
@@ -93,7 +94,7 @@ func TestApplyForgedMessageFreesNoLease(t *testing.T) {
 		for range 10 {
 			n.forge(key)
 			_, err := n.all[1].Locker().Acquire(t.Context(), id, LeaseOptions{Wait: -1})
-			if !errors.Is(err, ErrLocked) {
+			if !errors.Is(err, rules.ErrLocked) {
 				t.Fatalf("error %v, want ErrLocked", err)
 			}
 			time.Sleep(time.Second)

@@ -7,22 +7,17 @@ import (
 	"sync"
 	"time"
 
+	"klatch/internal/sessiondb/rules"
 	"klatch/proto"
 )
 
 const (
-	// ownLease is the TTL of a lease that a node holds for its own requests. A node that loses contact with a peer
-	// starts revalidating its cache entries after three seconds. With a shorter TTL, a request could proceed under a
-	// lease that another node has taken over.
-	ownLease = 3 * time.Second
 	// renewEvery is the lease renewal interval for a running request.
-	renewEvery = ownLease / 3
+	renewEvery = rules.OwnLease / 3
 	// pollEvery is how often a waiter polls the store for the lease when no notification arrives.
 	pollEvery = time.Second
 	// MaxLeaseWait is the maximum time a request may wait for a lease.
 	MaxLeaseWait = time.Minute
-	// defaultLeaseWait is the default of Settings.LeaseWait.
-	defaultLeaseWait = 5 * time.Second
 
 	defaultClientLease = 30 * time.Second
 	minClientLease     = 100 * time.Millisecond
@@ -119,7 +114,7 @@ func (l *Lease) release(ctx context.Context) error {
 		return nil
 	}
 	err := l.locker.changeLease(ctx, l.waiter.key, l.token, l.locker.passTo(next))
-	if errors.Is(err, ErrLockLost) || errors.Is(err, ErrNotFound) {
+	if errors.Is(err, rules.ErrLockLost) || errors.Is(err, rules.ErrNotFound) {
 		return nil // nothing to release
 	}
 	return err
@@ -135,30 +130,23 @@ func (l *Lease) handOver() (keep bool, next proto.Sender) {
 	return keep, l.next
 }
 
-// heldLease identifies the lease under which a record is written. If release is set, the write also releases it.
-type heldLease struct {
-	token      proto.Version // zero for none
-	release    bool
-	nextHolder proto.Sender // the node to hand the lease to, if any
-}
-
 // beginSave starts a save under the lease. The caller must call endSave.
-func (l *Lease) beginSave(release bool) (heldLease, error) {
+func (l *Lease) beginSave(release bool) (rules.HeldLease, error) {
 	if !l.begin() {
-		return heldLease{}, ErrLockLost
+		return rules.HeldLease{}, rules.ErrLockLost
 	}
-	held := heldLease{token: l.token}
+	held := rules.HeldLease{Token: l.token}
 	if release {
 		keep, next := l.handOver()
-		held.release = !keep
-		held.nextHolder = next
+		held.Release = !keep
+		held.NextHolder = next
 	}
 	return held, nil
 }
 
 // endSave completes a save that returned err. released reports whether the save released the lease.
 func (l *Lease) endSave(released bool, err error) {
-	if errors.Is(err, ErrLockLost) {
+	if errors.Is(err, rules.ErrLockLost) {
 		l.lose()
 	}
 	l.finish(released)
@@ -218,7 +206,7 @@ func (l *Lease) renew() {
 	ctx, cancel := context.WithTimeout(context.Background(), renewEvery)
 	defer cancel()
 	err := l.locker.changeLease(ctx, l.waiter.key, l.token, l.locker.renewal(0, l.passive))
-	if errors.Is(err, ErrLockLost) || errors.Is(err, ErrNotFound) {
+	if errors.Is(err, rules.ErrLockLost) || errors.Is(err, rules.ErrNotFound) {
 		l.lose()
 	}
 }

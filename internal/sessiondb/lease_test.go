@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 )
@@ -103,10 +104,10 @@ func TestLeaseFencesLateHolder(t *testing.T) {
 		late := n.load(0, id)
 		late.Set("x", Bytes([]byte("1")))
 		err = n.all[0].Commit(t.Context(), late, Request{Lease: token, Release: true})
-		if !errors.Is(err, ErrLockLost) {
+		if !errors.Is(err, rules.ErrLockLost) {
 			t.Errorf("late Commit() = %v, want ErrLockLost", err)
 		}
-		if err := n.all[0].Locker().Release(t.Context(), id, token); !errors.Is(err, ErrLockLost) {
+		if err := n.all[0].Locker().Release(t.Context(), id, token); !errors.Is(err, rules.ErrLockLost) {
 			t.Errorf("late Release() = %v, want ErrLockLost", err)
 		}
 		if got := n.value(id, "x"); got != "2" {
@@ -130,7 +131,7 @@ func TestCommitClearsExpiredLease(t *testing.T) {
 		}
 		late := n.load(0, id)
 		late.Set("x", Bytes([]byte("1")))
-		if err := n.all[0].Commit(t.Context(), late, Request{Lease: token}); !errors.Is(err, ErrLockLost) {
+		if err := n.all[0].Commit(t.Context(), late, Request{Lease: token}); !errors.Is(err, rules.ErrLockLost) {
 			t.Errorf("late Commit() = %v, want ErrLockLost", err)
 		}
 	})
@@ -226,8 +227,9 @@ func TestLeaseOfDeadHolderIsTakenOverOnce(t *testing.T) {
 					t.Error("two requests hold the lease")
 				}
 				mu.Unlock()
-				if took := time.Since(begun); took < ownLease || took > ownLease+time.Second+50*time.Millisecond {
-					t.Errorf("lease taken over after %s, want about %s", took, ownLease)
+				took := time.Since(begun)
+				if took < rules.OwnLease || took > rules.OwnLease+time.Second+50*time.Millisecond {
+					t.Errorf("lease taken over after %s, want about %s", took, rules.OwnLease)
 				}
 				time.Sleep(20 * time.Millisecond)
 				mu.Lock()
@@ -237,7 +239,7 @@ func TestLeaseOfDeadHolderIsTakenOverOnce(t *testing.T) {
 			})
 		}
 		waiting.Wait()
-		if err := n.commit(dead, "x", "late"); !errors.Is(err, ErrLockLost) {
+		if err := n.commit(dead, "x", "late"); !errors.Is(err, rules.ErrLockLost) {
 			t.Errorf("Commit() by the former holder = %v, want ErrLockLost", err)
 		}
 	})
@@ -294,7 +296,7 @@ func TestCommitWaitsForLeaseHolder(t *testing.T) {
 			s.Set("x", Bytes([]byte("no")))
 			begun := time.Now()
 			err := n.all[node].Commit(t.Context(), s, Request{Wait: 2 * time.Second})
-			if !errors.Is(err, ErrLocked) {
+			if !errors.Is(err, rules.ErrLocked) {
 				t.Errorf("n%d: Commit() = %v, want ErrLocked", node+1, err)
 			}
 			if waited := time.Since(begun); waited != 2*time.Second {
@@ -368,7 +370,7 @@ func TestLeaseRenewsDuringLongRequest(t *testing.T) {
 			n.release(l)
 			next <- at
 		}()
-		time.Sleep(4 * ownLease)
+		time.Sleep(4 * rules.OwnLease)
 		ended := time.Now()
 		if err := n.commit(long, "x", "1"); err != nil {
 			t.Error(err)
@@ -422,7 +424,7 @@ func TestLockerBoundsWaiters(t *testing.T) {
 			t.Errorf("%d waiters were rejected immediately, want 1", len(refused))
 		}
 		for range maxWaiting {
-			if err := <-refused; !errors.Is(err, ErrLocked) {
+			if err := <-refused; !errors.Is(err, rules.ErrLocked) {
 				t.Error(err)
 			}
 		}
@@ -466,10 +468,11 @@ func TestLeaseSurvivesAbandonedWait(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Sticky = true }, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		n.release(n.acquire(0, id)) // the node keeps the lease
-		if _, err := n.all[1].Locker().Acquire(t.Context(), id, LeaseOptions{Wait: -1}); !errors.Is(err, ErrLocked) {
+		_, err := n.all[1].Locker().Acquire(t.Context(), id, LeaseOptions{Wait: -1})
+		if !errors.Is(err, rules.ErrLocked) {
 			t.Fatal(err)
 		}
-		time.Sleep(2 * ownLease)
+		time.Sleep(2 * rules.OwnLease)
 		l := n.acquire(0, id)
 		next := make(chan *Lease)
 		go func() { next <- n.acquire(1, id) }()

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit/fake"
 	"klatch/store"
 )
@@ -21,7 +22,7 @@ func TestLeaseFailedCommitWakesNextWaiter(t *testing.T) {
 			next := make(chan *Lease)
 			go func() { next <- n.acquire(1, id) }()
 			synctest.Wait()
-			if err := n.commit(l, strings.Repeat("n", maxAttributeName+1), "1"); !errors.Is(err, ErrInvalid) {
+			if err := n.commit(l, strings.Repeat("n", maxAttributeName+1), "1"); !errors.Is(err, rules.ErrInvalid) {
 				t.Fatal(err)
 			}
 			ended := time.Now()
@@ -77,17 +78,18 @@ func TestAcquireDoesNotReuseLostLease(t *testing.T) {
 		n.release(n.acquire(0, id)) // sticky, so the node keeps the lease
 		var calls atomic.Int64
 		n.store.Inject(fake.Put, func(op *fake.Op) error {
-			if calls.Add(1) <= int64(ownLease/pollEvery) {
+			if calls.Add(1) <= int64(rules.OwnLease/pollEvery) {
 				return store.ErrUnavailable
 			}
 			return op.Apply()
 		})
 		begun := time.Now()
 		next := n.acquire(1, id)
-		if took := time.Since(begun); took != ownLease {
-			t.Errorf("lease taken over after %s, want %s", took, ownLease)
+		if took := time.Since(begun); took != rules.OwnLease {
+			t.Errorf("lease taken over after %s, want %s", took, rules.OwnLease)
 		}
-		if _, err := n.all[0].Locker().Acquire(t.Context(), id, LeaseOptions{Wait: -1}); !errors.Is(err, ErrLocked) {
+		_, err := n.all[0].Locker().Acquire(t.Context(), id, LeaseOptions{Wait: -1})
+		if !errors.Is(err, rules.ErrLocked) {
 			t.Errorf("Acquire() after the takeover = %v, want ErrLocked", err)
 		}
 		n.release(next)
@@ -129,7 +131,7 @@ func TestAcquireFailsPromptlyAfterDelete(t *testing.T) {
 			go func() {
 				begun := time.Now()
 				_, err := n.all[node].Locker().Acquire(t.Context(), id, LeaseOptions{})
-				if !errors.Is(err, ErrGone) {
+				if !errors.Is(err, rules.ErrGone) {
 					t.Error(err)
 				}
 				waits <- time.Since(begun)
@@ -157,8 +159,8 @@ func TestLeaseIsRenewedWhileAllPoolsAreFull(t *testing.T) {
 				p.try(time.Minute, func(ctx context.Context) { <-ctx.Done() })
 			}
 		}
-		_, err := n.all[1].Locker().Acquire(t.Context(), id, LeaseOptions{Wait: 5 * ownLease})
-		if !errors.Is(err, ErrLocked) {
+		_, err := n.all[1].Locker().Acquire(t.Context(), id, LeaseOptions{Wait: 5 * rules.OwnLease})
+		if !errors.Is(err, rules.ErrLocked) {
 			t.Errorf("Acquire() on another node = %v, want ErrLocked", err)
 		}
 		if err := n.commit(lease, "a", "1"); err != nil {

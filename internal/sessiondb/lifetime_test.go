@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
@@ -125,7 +126,7 @@ func TestTimeoutsLongAndNever(t *testing.T) {
 	const day = 24 * time.Hour
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		for _, days := range []time.Duration{29, 30, 31, 400} {
-			s, err := n.all[0].Create(t.Context(), Draft{Idle: Never, Absolute: days * day})
+			s, err := n.all[0].Create(t.Context(), Draft{Idle: rules.Never, Absolute: days * day})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -136,7 +137,7 @@ func TestTimeoutsLongAndNever(t *testing.T) {
 			time.Sleep(time.Second)
 			n.expectGone(2, s.ID())
 		}
-		immortal, err := n.all[0].Create(t.Context(), Draft{Idle: Never, Absolute: Never})
+		immortal, err := n.all[0].Create(t.Context(), Draft{Idle: rules.Never, Absolute: rules.Never})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -152,10 +153,10 @@ func TestExpiryDeletesRecord(t *testing.T) {
 		n.expectGone(1, s.ID())
 		sessions := n.all[1].sessions
 		if entry, err := sessions.table.Get(t.Context(), n.all[0].key(s.ID()), sessions.want(Latest)); err != nil ||
-			!entry.Value.isTombstone() {
+			!entry.Value.IsTombstone() {
 			t.Errorf("got the error %v, or the session, want a tombstone", err)
 		}
-		time.Sleep(ttlSlack)
+		time.Sleep(rules.TTLSlack)
 		if _, err := n.store.Store.Get(t.Context(), n.all[0].key(s.ID())); err == nil {
 			t.Error("the expired record is still in the store")
 		}
@@ -263,7 +264,7 @@ func TestSetTimeoutsMergesWithConcurrentChanges(t *testing.T) {
 		if s.Idle() != time.Hour || s.Absolute() != 2*time.Hour {
 			t.Errorf("timeouts = %s, %s; want 1h, 2h", s.Idle(), s.Absolute())
 		}
-		if err := s.SetTimeouts(Never, 0); err != nil {
+		if err := s.SetTimeouts(rules.Never, 0); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := n.all[2].Rotate(t.Context(), s, Login{}); err != nil {
@@ -274,7 +275,7 @@ func TestSetTimeoutsMergesWithConcurrentChanges(t *testing.T) {
 		}
 		time.Sleep(61 * time.Minute)
 		n.expectGone(1, s.ID())
-		if err := s.SetTimeouts(time.Millisecond, 0); !errors.Is(err, ErrInvalid) {
+		if err := s.SetTimeouts(time.Millisecond, 0); !errors.Is(err, rules.ErrInvalid) {
 			t.Errorf("SetTimeouts(1ms, 0) = %v, want ErrInvalid", err)
 		}
 	})

@@ -15,6 +15,7 @@ import (
 	"klatch/internal/budget"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb/reminder"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/storage/monitor"
 	"klatch/proto"
 	"klatch/store"
@@ -33,7 +34,7 @@ const (
 
 var listenerPattern = regexp.MustCompile(`^[\w-]{1,64}$`)
 
-// Listeners are the listeners of one tenant. See rules_listener.go for how they work.
+// Listeners are the listeners of one tenant. See rules/listener.go for how they work.
 //
 // Listeners is a small handle that is passed by value. It is safe for concurrent use.
 type Listeners struct {
@@ -66,7 +67,7 @@ type ClaimOptions struct {
 func (s *Session) Listener() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return cmp.Or(s.timeouts.listener, s.record.Listener)
+	return s.view.Listener()
 }
 
 // SetListener names the queue that receives the session when it ends. Like a timeout, it is saved by the next commit.
@@ -74,7 +75,7 @@ func (s *Session) SetListener(name string) error {
 	if err := checkListener(name); err != nil {
 		return err
 	}
-	s.modify(func() { s.timeouts.listener = name })
+	s.modify(func() { s.view.SetListener(name) })
 	return nil
 }
 
@@ -106,14 +107,14 @@ func (l Listeners) Claim(
 
 func (o ClaimOptions) check() error {
 	if o.HeadStart < 0 || o.HeadStart > maxHeadStart {
-		return fmt.Errorf("%w: a head start can be at most %s", ErrInvalid, maxHeadStart)
+		return fmt.Errorf("%w: a head start can be at most %s", rules.ErrInvalid, maxHeadStart)
 	}
 	if len(o.Sessions) > maxNamed {
-		return fmt.Errorf("%w: %d sessions, at most %d are allowed", ErrInvalid, len(o.Sessions), maxNamed)
+		return fmt.Errorf("%w: %d sessions, at most %d are allowed", rules.ErrInvalid, len(o.Sessions), maxNamed)
 	}
 	for i, id := range o.Sessions {
-		if !ValidID(id) {
-			return fmt.Errorf("%w: element %d of the sessions is not a session ID", ErrInvalid, i)
+		if !rules.ValidID(id) {
+			return fmt.Errorf("%w: element %d of the sessions is not a session ID", rules.ErrInvalid, i)
 		}
 	}
 	return nil
@@ -126,25 +127,25 @@ func (l Listeners) Acknowledge(ctx context.Context, listener, receipt string) er
 		return err
 	}
 	id, claimed, _ := strings.Cut(receipt, ".")
-	if version, err := proto.ParseVersion(claimed); err != nil || version == 0 || !ValidID(id) {
-		return fmt.Errorf("%w: %.80q is not the receipt of a claim", ErrInvalid, receipt)
+	if version, err := proto.ParseVersion(claimed); err != nil || version == 0 || !rules.ValidID(id) {
+		return fmt.Errorf("%w: %.80q is not the receipt of a claim", rules.ErrInvalid, receipt)
 	}
 	ctx = monitor.WithLane(ctx, monitor.ReleaseLane)
 	barrier := store.NewBarrier(l.sessions.records.Store)
 	return l.inspect(ctx, id, Latest, func(entry *storedRevision) error {
-		rules := l.sessions.rules()
-		if !rules.awaits(entry.Value, listener) || entry.Value.receipt() != receipt {
+		r := l.sessions.rules()
+		if !r.Awaits(entry.Value, listener) || entry.Value.Receipt() != receipt {
 			return record.AwaitDurable(ctx, barrier) // an earlier attempt may have done the work
 		}
-		return l.release(ctx, rules.acknowledge(entry))
+		return l.release(ctx, r.Acknowledge(forRules(entry)))
 	})
 }
 
 // release commits a plan that shrinks a tombstone. In a full store, it deletes the tombstone instead.
-func (l Listeners) release(ctx context.Context, p plan) error {
+func (l Listeners) release(ctx context.Context, p rules.Plan) error {
 	_, err := l.sessions.commit(ctx, Latest, p, false)
-	if w := p.sessions[0]; errors.Is(err, store.ErrNoSpace) {
-		err = l.sessions.table.Delete(ctx, w.Key, w.Base.CAS, nil)
+	if w := p.Sessions[0]; errors.Is(err, store.ErrNoSpace) {
+		err = l.sessions.table.Delete(ctx, w.Key, entryOf(w.Base).CAS, nil)
 	}
 	if errors.Is(err, store.ErrNotFound) {
 		return nil
@@ -161,13 +162,13 @@ func (l Listeners) inspect(ctx context.Context, id string, level Level, use func
 		if err := l.sessions.records.ReserveBytes(ctx, &held, copies*l.maxBytes); err != nil {
 			return err
 		}
-		entry, err := l.sessions.fetch(ctx, sessionKey(l.tenant, id), l.sessions.want(level))
+		entry, err := l.sessions.fetch(ctx, rules.SessionKey(l.tenant, id), l.sessions.want(level))
 		switch {
-		case errors.Is(err, ErrNotFound), errors.Is(err, ErrCorrupt):
+		case errors.Is(err, rules.ErrNotFound), errors.Is(err, rules.ErrCorrupt):
 			return use(&storedRevision{})
 		case err != nil:
 			return err
-		case entry.Value.superseded:
+		case entry.Value.Superseded:
 			return record.ErrStale
 		case copies*entry.Value.Size() <= budget.Small:
 			held.Release()
@@ -202,7 +203,7 @@ func (c *consumer) Room() int {
 func (c *consumer) Check(ctx context.Context, r proto.Reminder) (due proto.Version, err error) {
 	err = c.listeners.inspect(ctx, r.ID, Latest, func(entry *storedRevision) (err error) {
 		if entry, err = c.tryClaim(ctx, entry); err == nil {
-			due = c.listeners.sessions.rules().nextCheck(c.listener, r, entry.Value, c.opts.HeadStart)
+			due = c.listeners.sessions.rules().NextCheck(c.listener, r, entry.Value, c.opts.HeadStart)
 		}
 		return err
 	})
@@ -233,41 +234,36 @@ func (c *consumer) claimNamed(ctx context.Context) (more bool, err error) {
 }
 
 // reportIfGone calls opts.Gone if a session and its grace period are over, and there is nothing to claim.
-func (c *consumer) reportIfGone(id string, found *revision) {
-	rules := c.listeners.sessions.rules()
-	over := found == nil || !found.isLive() && found.Expired(rules.earliest)
-	if c.opts.Gone != nil && over && !c.mayClaim(rules, found) {
+func (c *consumer) reportIfGone(id string, found *rules.Revision) {
+	r := c.listeners.sessions.rules()
+	over := found == nil || !found.IsLive() && found.Expired(r.Earliest)
+	if c.opts.Gone != nil && over && !r.MayClaim(found, c.listener, c.opts.HeadStart) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.opts.Gone(id)
 	}
 }
 
-// mayClaim reports whether a record, which may be nil, is available to the consumer.
-func (c *consumer) mayClaim(rules commonRules, found *revision) bool {
-	return rules.awaits(found, c.listener) && !rules.earliest.Before(found.claimableAt(c.opts.HeadStart))
-}
-
 // tryClaim claims a session if it can be claimed and there is room for it. It returns the resulting record.
 func (c *consumer) tryClaim(ctx context.Context, entry *storedRevision) (*storedRevision, error) {
 	sessions := c.listeners.sessions
-	rules := sessions.rules()
+	r := sessions.rules()
 	found := entry.Value
-	if !c.mayClaim(rules, found) || !c.take(found) {
+	if !r.MayClaim(found, c.listener, c.opts.HeadStart) || !c.take(found) {
 		return entry, nil
 	}
-	claimed, err := sessions.commit(ctx, Latest, rules.claim(entry), false)
+	claimed, err := sessions.commit(ctx, Latest, r.Claim(forRules(entry)), false)
 	if err != nil {
 		return nil, err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.claims = append(c.claims, Claim{claimed.Value.receipt(), claimed.Value.lastState()})
+	c.claims = append(c.claims, Claim{claimed.Value.Receipt(), lastState(claimed.Value)})
 	return claimed, nil
 }
 
 // take makes room for a claim, and reports whether it could.
-func (c *consumer) take(ended *revision) bool {
+func (c *consumer) take(ended *rules.Revision) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	bytes := c.bytes + ended.Size()
@@ -287,7 +283,16 @@ func (c *consumer) take(ended *revision) bool {
 
 func checkListener(name string) error {
 	if !listenerPattern.MatchString(name) {
-		return fmt.Errorf("%w: listener %.80q: use 1 to 64 letters, digits, - and _", ErrInvalid, name)
+		return fmt.Errorf("%w: listener %.80q: use 1 to 64 letters, digits, - and _", rules.ErrInvalid, name)
 	}
 	return nil
+}
+
+// lastState returns the session that a tombstone with a notice has kept.
+func lastState(r *rules.Revision) *Session {
+	last := r.Clone()
+	last.User = r.Notice.User
+	last.End = nil
+	last.Notice = nil
+	return view(&storedRevision{Value: rules.NewRevision(rules.SessionKey(r.Key.Tenant, r.Notice.Session), last)})
 }

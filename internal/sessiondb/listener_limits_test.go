@@ -13,6 +13,7 @@ import (
 	"klatch/internal/budget"
 	"klatch/internal/record"
 	"klatch/internal/record/quota"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
@@ -62,7 +63,7 @@ func TestListenerWithoutConsumerLosesTheOldest(t *testing.T) {
 			if !problems.Has(health.QuotaFull) {
 				t.Errorf("%s: no warning, want quota-full", end)
 			}
-			time.Sleep(3 * ttlSlack)
+			time.Sleep(3 * rules.TTLSlack)
 			n.expectStored(proto.KindSession, limit)
 			n.expectStored(proto.KindNotice, limit)
 			got := n.consume()
@@ -108,7 +109,7 @@ func TestRevokedSessionsDoNotDisplaceNotices(t *testing.T) {
 }
 
 func TestOneSessionDoesNotFillTheQueue(t *testing.T) {
-	draft := Draft{Absolute: time.Hour, Idle: Never, Secret: newSecret(), Request: "1"}
+	draft := Draft{Absolute: time.Hour, Idle: rules.Never, Secret: newSecret(), Request: "1"}
 	for name, repeat := range map[string]func(*nodes, *Session, int){
 		"creation": func(n *nodes, _ *Session, _ int) { n.createListened(draft) },
 		"timeouts": func(n *nodes, s *Session, i int) {
@@ -123,7 +124,7 @@ func TestOneSessionDoesNotFillTheQueue(t *testing.T) {
 					time.Sleep(time.Millisecond)
 					repeat(n, s, i)
 				}
-				time.Sleep(2 * ttlSlack)
+				time.Sleep(2 * rules.TTLSlack)
 				n.succeed(n.all[0].trim(t.Context(), quota.Trim{Tenant: proto.DefaultTenant, Class: quota.Notices}))
 				n.expectStored(proto.KindNotice, 1000)
 			})
@@ -189,7 +190,7 @@ func TestLargeTombstoneCountsAgainstTheMemoryBudget(t *testing.T) {
 		id := n.createListened(Draft{Attributes: withStep(strings.Repeat("x", size))}).ID()
 		n.succeed(n.all[0].Delete(t.Context(), id))
 		m := n.all[1]
-		if _, err := m.Load(t.Context(), id, LoadOptions{Level: Latest}); !errors.Is(err, ErrNotFound) {
+		if _, err := m.Load(t.Context(), id, LoadOptions{Level: Latest}); !errors.Is(err, rules.ErrNotFound) {
 			t.Fatalf("Load() = %v, want ErrNotFound", err)
 		}
 		var held budget.Reservation

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/storage/monitor"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"
@@ -91,7 +92,7 @@ func TestListenerReceivesEachEndOnce(t *testing.T) {
 			if seed%2 == 0 {
 				m.sessions.deadlines.Close() // as if the node crashed after each write
 			}
-			s := n.createListened(Draft{User: "ann", Idle: 5 * time.Minute, Absolute: Never})
+			s := n.createListened(Draft{User: "ann", Idle: 5 * time.Minute, Absolute: rules.Never})
 			var step string
 			for i := range random.IntN(6) {
 				step = strconv.Itoa(i)
@@ -150,7 +151,7 @@ func TestListenerRedeliversUntilAcknowledged(t *testing.T) {
 				t.Errorf("%s: received %d sessions, want %d", when, got, want)
 			}
 		}
-		time.Sleep(noticeRetention)
+		time.Sleep(rules.NoticeRetention)
 		expect("a day later", len(n.claim(1)), sessions)
 		expect("while claimed", len(n.consume()), 0)
 		time.Sleep(claimTimeout)
@@ -279,14 +280,14 @@ func TestListenerConsumerReturnsAfterAWeek(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		stopBackground(n.all[0])
 		n.createListened(Draft{Idle: time.Hour}) // is dropped
-		used := n.createListened(Draft{Idle: day / 2, Absolute: Never})
+		used := n.createListened(Draft{Idle: day / 2, Absolute: rules.Never})
 		for range 14 {
 			time.Sleep(day / 2)
 			n.succeed(n.all[0].Load(t.Context(), used.ID(), LoadOptions{}))
 		}
 		time.Sleep(day)
 		n.expectEnded("a session in use", map[string]string{used.ID(): ""})
-		unused := n.createListened(Draft{Idle: Never, Absolute: 7 * day})
+		unused := n.createListened(Draft{Idle: rules.Never, Absolute: 7 * day})
 		time.Sleep(7*day + time.Hour)
 		n.expectEnded("a long session", map[string]string{unused.ID(): ""})
 	})
@@ -356,7 +357,7 @@ func (n *nodes) visitRandomly(visitor string) bool {
 		time.Sleep(rand.N(5 * time.Second))
 		switch m := n.all[rand.IntN(3)]; rand.IntN(6) {
 		case 0:
-			_, _ = m.DeleteWith(ctx, s.ID(), DeleteOptions{Handled: rand.IntN(2) == 0})
+			_, _ = m.DeleteWith(ctx, s.ID(), rules.DeleteOptions{Handled: rand.IntN(2) == 0})
 		case 1:
 			_, _ = m.Users().LogoutUser(ctx, visitor)
 		case 2, 3:

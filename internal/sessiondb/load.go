@@ -3,10 +3,13 @@ package sessiondb
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"math/rand/v2"
 
 	"klatch/internal/budget"
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/storage/monitor"
 	"klatch/internal/telemetry/tracing"
 	"klatch/proto"
@@ -47,23 +50,23 @@ func (o LoadOptions) use() use { return use{passive: o.Passive, byCookie: o.ByCo
 
 // Load returns the session with the given ID. It returns ErrNotFound if the session does not exist or has ended, or a
 // store error. ErrNotFound comes with ErrReplaced if a new session would displace the cookie of a recent login.
-// After an automatic login, the old ID has a hidden view with the guest's CSRF tokens instead; see rules_late.go.
+// After an automatic login, the old ID has a hidden view with the guest's CSRF tokens instead; see rules/late.go.
 func (m *Manager) Load(ctx context.Context, id string, opts LoadOptions) (*Session, error) {
 	s, err := m.loadInto(ctx, new(Session), id, opts)
 	switch {
-	case err != nil || !s.hidden || s.record.End.Repeat != nil:
+	case err != nil || !s.view.Hidden || s.view.Record.End.Repeat != nil:
 		return s, err
-	case s.base.Value.replaced():
-		return nil, fmt.Errorf("%w: %w", ErrNotFound, ErrReplaced)
+	case s.view.Base.Value.IsReplaced():
+		return nil, fmt.Errorf("%w: %w", rules.ErrNotFound, rules.ErrReplaced)
 	}
-	return nil, ErrNotFound
+	return nil, rules.ErrNotFound
 }
 
 // loadInto is like Load, but fills and returns s, which must be empty. If the session has ended, it returns ErrNotFound
 // only to a request that may start a new session. Any other request gets a hidden view; see [Session.Hide].
 func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts LoadOptions) (*Session, error) {
-	if !ValidID(id) {
-		return nil, ErrNotFound
+	if !rules.ValidID(id) {
+		return nil, rules.ErrNotFound
 	}
 	ctx, span := tracing.Start(ctx, "load session")
 	defer span.End()
@@ -76,50 +79,49 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 		return nil, err
 	}
 	access := m.sessions.accessTo(entry.Value, began, opts.Proof)
-	if forgotten(entry.Value, access, began) {
+	if rules.Forgotten(entry.Value, access, began) {
 		_, err := m.sessions.expired(ctx, entry.Value, now) // by another clock, the grace period may still last
-		return nil, cmp.Or(err, ErrNotFound)
+		return nil, cmp.Or(err, rules.ErrNotFound)
 	}
 	live := true
-	if !entry.Value.isLive() {
+	if !entry.Value.IsLive() {
 		records, err := m.sessions.follow(ctx, entry, opts.Level)
 		if err != nil {
 			return nil, err
 		}
-		live = records.live()
+		live = records.IsLive()
 	}
 	if opts.locked {
-		access = max(access, maySave) // checkLease verifies the token
+		access = max(access, rules.MaySave) // checkLease verifies the token
 	}
-	late := access == mayRead && !entry.Value.isLive()
+	late := access == rules.MayRead && !entry.Value.IsLive()
 	if live && !late && !opts.Lazy {
 		if err := m.sessions.expand(ctx, entry.Value); err != nil {
 			return nil, err
 		}
 	}
 	m.sessions.touches.note(entry, opts.use(), now)
-	s.state = view(entry).state
-	s.access = access
+	s.view = rules.NewView(forRules(entry))
+	s.view.Access = access
 	if !live || late {
 		s.Hide()
 	}
-	if live && late && entry.Value.End.Repeat != nil {
-		s.record.End.Repeat = entry.Value.End.Repeat
-		s.record.Attributes = shownOf(entry.Value)
+	if live && late {
+		s.view.ShowRepeat()
 	}
-	s.noteRead(opts.Proof)
+	s.view.SetOrigin(opts.Proof, rand.Uint64())
 	m.userWatch.observe(entry.Value.User)
 	return s, nil
 }
 
 // expand expands the compressed attributes of r for a request, once there is memory for them. After that, only the
 // near cache counts that memory. expand returns budget.ErrExhausted or ErrCorrupt.
-func (t *sessionTable) expand(ctx context.Context, r *revision) error {
+func (t *sessionTable) expand(ctx context.Context, r *rules.Revision) error {
 	// A logout skips the expansion, so that a lack of memory cannot refuse it.
 	if !r.Attributes.Compressed() || monitor.LaneOf(ctx) == monitor.LogoutLane {
 		return nil
 	}
-	held := &budget.Reservation{Account: r.key.Tenant}
+	held := &budget.Reservation{Account: r.Key.Tenant}
 	defer held.Release()
 	if err := t.records.ReserveBytes(ctx, held, budget.Excess(r.Attributes.Unexpanded())); err != nil {
 		return err
@@ -127,6 +129,14 @@ func (t *sessionTable) expand(ctx context.Context, r *revision) error {
 	err := r.Attributes.Expand()
 	if err != nil {
 		_, err = t.corruptSession(err)
+	}
+	return err
+}
+
+// goneIfNotFound converts ErrNotFound to ErrGone, for a session that the caller has already loaded.
+func goneIfNotFound(err error) error {
+	if errors.Is(err, rules.ErrNotFound) {
+		return rules.ErrGone
 	}
 	return err
 }

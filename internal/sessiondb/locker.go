@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"sync/atomic"
 	"time"
 
 	"klatch/internal/concurrency/task"
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/telemetry/metrics"
 	"klatch/proto"
 )
@@ -21,10 +23,10 @@ import (
 type Locker struct {
 	*lockTable
 	tenant   string
-	settings *Settings
+	settings *rules.Settings
 	sessions *sessionTable
 
-	application Application
+	application rules.Application
 }
 
 // lockTable is the lock state of a node, shared by all tenants.
@@ -71,9 +73,11 @@ func (t *lockTable) noteAmbiguousWrite(version proto.Version) {
 	}
 }
 
-func (k Locker) key(id string) proto.Key { return sessionKey(k.tenant, id) }
+func (k Locker) key(id string) proto.Key { return rules.SessionKey(k.tenant, id) }
 
-func (k Locker) rules() rules { return rules{commonRules: k.sessions.rules(), settings: k.settings} }
+func (k Locker) rules() rules.Rules {
+	return rules.Rules{Common: k.sessions.rules(), Settings: k.settings}
+}
 
 // onFreed handles a peer's release of a lease.
 func (k Locker) onFreed(n proto.LeaseFreed) {
@@ -101,7 +105,7 @@ func (k Locker) StopWaiting() { k.queues.stop() }
 // Acquire returns ErrLocked after LeaseOptions.Wait, ErrNotFound if the session does not exist, ErrGone if the request
 // could not save, or a store error.
 func (k Locker) Acquire(ctx context.Context, id string, opts LeaseOptions) (*Lease, error) {
-	own := proto.Lease{Holder: k.records.Node, Writer: k.records.Writer, TTL: ownLease}
+	own := proto.Lease{Holder: k.records.Node, Writer: k.records.Writer, TTL: rules.OwnLease}
 	w, locked, err := k.acquire(ctx, id, opts, own)
 	if err != nil {
 		return nil, err
@@ -131,7 +135,7 @@ func (k Locker) AcquireCookie(ctx context.Context, token Token, began proto.Vers
 		return nil, err
 	}
 	s := lease.session
-	s.secret, s.remember = token.Secret, token.Remember
+	s.view.Secret, s.remember = token.Secret, token.Remember
 	return s, nil
 }
 
@@ -139,7 +143,7 @@ func (k Locker) AcquireCookie(ctx context.Context, token Token, began proto.Vers
 func (k Locker) lockedView(
 	ctx context.Context, id string, locked *storedRevision, opts LeaseOptions,
 ) (_ *Session, err error) {
-	if locked.Value.key.ID != id { // a write has followed a rotation
+	if locked.Value.Key.ID != id { // a write has followed a rotation
 		if locked, err = k.sessions.read(ctx, k.key(id), Latest); err != nil {
 			return nil, err
 		}
@@ -150,8 +154,8 @@ func (k Locker) lockedView(
 		}
 	}
 	s := view(locked)
-	s.access = accessTo(locked.Value, 0, opts.Proof)
-	s.noteRead(opts.Proof)
+	s.view.Access = rules.AccessTo(locked.Value, 0, opts.Proof)
+	s.view.SetOrigin(opts.Proof, rand.Uint64())
 	return s, nil
 }
 
@@ -185,16 +189,16 @@ func (k Locker) Renew(ctx context.Context, id string, token proto.Version, opts 
 	if err != nil {
 		return err
 	}
-	if !ValidID(id) {
-		return ErrNotFound
+	if !rules.ValidID(id) {
+		return rules.ErrNotFound
 	}
 	return k.changeLease(ctx, k.key(id), token, k.renewal(ttl, opts.Passive))
 }
 
 // Release releases a client lease. It returns ErrLockLost if the lease is no longer held.
 func (k Locker) Release(ctx context.Context, id string, token proto.Version) error {
-	if !ValidID(id) {
-		return ErrNotFound
+	if !rules.ValidID(id) {
+		return rules.ErrNotFound
 	}
 	return k.changeLease(ctx, k.key(id), token, k.passTo(proto.Sender{}))
 }
@@ -202,7 +206,7 @@ func (k Locker) Release(ctx context.Context, id string, token proto.Version) err
 func clientTTL(requested time.Duration) (time.Duration, error) {
 	ttl := cmp.Or(requested, defaultClientLease)
 	if ttl < minClientLease || ttl > MaxLease {
-		return 0, fmt.Errorf("%w: lock TTL of %s: use %s to %s", ErrInvalid, ttl, minClientLease, MaxLease)
+		return 0, fmt.Errorf("%w: lock TTL of %s: use %s to %s", rules.ErrInvalid, ttl, minClientLease, MaxLease)
 	}
 	return ttl, nil
 }

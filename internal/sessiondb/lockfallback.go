@@ -30,7 +30,7 @@ func (k Locker) requestViaStore(ctx context.Context, key proto.Key) {
 		}) {
 		return
 	}
-	next := k.rules().nextRecord(entry)
+	next := k.rules().NextRecord(entry.Value)
 	_, _ = k.sessions.rewrite(ctx, entry, next, proto.Touched{Key: key, Version: next.Version})
 }
 

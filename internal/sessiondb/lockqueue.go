@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"klatch/internal/sessiondb/rules"
 	"klatch/proto"
 )
 
@@ -22,7 +23,7 @@ const (
 )
 
 // errLeaving is returned instead of waiting on a node that is shutting down.
-var errLeaving = fmt.Errorf("%w, and this node is shutting down", ErrLocked)
+var errLeaving = fmt.Errorf("%w, and this node is shutting down", rules.ErrLocked)
 
 // lockQueues holds this node's lock waiters, in one queue per session.
 type lockQueues struct {
@@ -77,7 +78,7 @@ func (q *lockQueues) await(ctx context.Context, w *waiter, maxWait time.Duration
 		case <-w.changed:
 			err = w.check()
 		case <-timeout.C:
-			err = ErrLocked
+			err = rules.ErrLocked
 		case <-stopped:
 			err = errLeaving
 		case <-ctx.Done():

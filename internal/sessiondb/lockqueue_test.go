@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 )
@@ -190,7 +191,7 @@ func TestStopWaitingFailsWaiters(t *testing.T) {
 			},
 		} {
 			waiting.Go(func() {
-				if err := wait(); !errors.Is(err, ErrLocked) {
+				if err := wait(); !errors.Is(err, rules.ErrLocked) {
 					t.Errorf("%s: %v, want ErrLocked", name, err)
 				}
 			})

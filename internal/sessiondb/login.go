@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 
 	"golang.org/x/sync/errgroup"
 
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/sessiondb/turn"
 	"klatch/internal/storage/monitor"
 	"klatch/internal/telemetry/tracing"
@@ -25,89 +27,78 @@ import (
 //
 // After a change of user, the new session has only the unsaved changes in s. Otherwise, if anything that the request
 // has read has changed or ended since, the new session continues from its snapshot. A login that
-// would undo another request's logout returns ErrLoggedOut; see rules_origin.go.
+// would undo another request's logout returns ErrLoggedOut; see rules/origin.go.
 //
 // Rotate returns ErrInvalid if s was loaded by ID and has no secret; see [Session.Authenticate]. Other errors are as
 // for Commit.
 func (m *Manager) Rotate(ctx context.Context, s *Session, login Login) (unconfirmed []string, err error) {
 	if s.Token().Secret == "" {
-		return nil, fmt.Errorf("%w: rotation requires the session's current secret", ErrInvalid)
+		return nil, fmt.Errorf("%w: rotation requires the session's current secret", rules.ErrInvalid)
 	}
-	return m.transit(ctx, s, &transition{request: request{Login: login}})
+	return m.transit(ctx, s, &rules.Transition{Proposal: rules.Proposal{Login: login}})
 }
 
 // SetUser is like a login that keeps the secret and the values. It returns ErrNotFresh unless the same request has
 // issued that secret, or login has KeepSecret or Unbind.
 func (m *Manager) SetUser(ctx context.Context, s *Session, login Login) (unconfirmed []string, err error) {
-	return m.transit(ctx, s, &transition{request: request{Login: login}, inPlace: true})
+	return m.transit(ctx, s, &rules.Transition{Proposal: rules.Proposal{Login: login}, InPlace: true})
 }
 
 // transit performs a transition and updates s with the result.
-func (m *Manager) transit(ctx context.Context, s *Session, t *transition) (unconfirmed []string, err error) {
+func (m *Manager) transit(ctx context.Context, s *Session, t *rules.Transition) (unconfirmed []string, err error) {
 	if err := checkUser(t.User, t.Label); err != nil {
 		return nil, err
 	}
-	if t.logsOut() {
+	if t.LogsOut() {
 		ctx = ForLogout(ctx)
 	}
 	ctx, span := tracing.Start(ctx, "save session")
 	defer span.End()
 	began := m.Begin(m.Now())
-	t.view = s.fork().state
-	t.caller = m.application
-	t.nonce = newNonce()
-	secret := t.view.secret
-	t.key = m.key(t.view.id)
+	fork := s.fork()
+	t.Proposal = fork.propose(t.Login)
+	t.Caller = m.application
+	t.Nonce = newNonce()
+	secret := t.View.Secret
+	t.Key = m.key(t.View.ID)
 	// An unsaved session can keep the secret that Start has drawn, because no browser has seen it.
-	if !t.inPlace && (t.view.base != nil || t.Secret != "") {
+	if !t.InPlace && (!t.View.IsNew() || t.Secret != "") {
 		secret = m.chooseSecret(t.Secret)
-		t.key = m.key(secret.ID())
+		t.Key = m.key(secret.ID())
 	}
 
-	p, saved, err := m.commitOrWait(ctx, t)
-	if t.mustEndSession(err) {
+	p, saved, err := m.commitOrWait(ctx, t, fork.lease)
+	if t.MustEndSession(err) {
 		unconfirmed, err = m.endInstead(ctx, s)
 	}
-	err = t.lose(err)
-	m.NoteConflict(t.Response.Route, &p.verdict.Result, err)
+	err = t.Lose(err)
+	m.NoteConflict(t.Response.Route, &p.Verdict.Result, err)
 	if err != nil {
 		span.Fail(err)
 		return unconfirmed, fmt.Errorf("saving the session: %w", err)
 	}
 	m.userWatch.observe(saved.Value.User)
-	if !p.repeated && !saved.Value.IsToken() && (t.view.base == nil || p.startsOver) {
+	if !p.Repeated && !saved.Value.IsToken() && (t.View.IsNew() || p.StartsOver) {
 		m.created.Add(1)
 		if m.userWatch.countCreation() {
 			m.opts.OnNoUsers(m.TenantName(), manySessions)
 		}
 	}
-	if t.Remember || p.startsOver {
+	if t.Remember || p.StartsOver {
 		s.Remember(t.Remember)
 	}
-	next := view(saved)
-	next.secret = secret
-	next.lastSave = p.verdict.Result
-	if p.repeated {
-		next.lastSave = Repeated()
-	}
-	next.origin = t.nextOrigin(saved.Value, cmp.Or(t.view.origin.request, newRequestID()))
-	// Without KeepSecret, SetUser succeeds only for the request that has issued the secret. The view of a retry does
-	// not show that: the first attempt has changed the nonce, so the request's proof no longer matches.
-	provedFresh := t.User != "" && !t.KeepSecret
-	if !t.inPlace || provedFresh || t.view.access == mayBind {
-		next.access = mayBind
-	}
+	next := &Session{view: t.ViewAfter(p, forRules(saved), secret, rand.Uint64())}
 	if saved.Value.Lease != nil {
-		next.lease = t.view.lease
+		next.lease = fork.lease
 	}
-	s.join(next, t.view)
+	s.join(next, t.View)
 
 	m.cleanUp(ctx, t, p, saved.Value.User, began)
-	if len(p.confirm) > 0 {
-		unconfirmed = m.records.Confirm(ctx, p.confirm...)
+	if len(p.Confirm) > 0 {
+		unconfirmed = m.records.Confirm(ctx, p.Confirm...)
 	}
 	if t.Release && t.Lease != 0 {
-		_ = m.Locker().Release(ctx, t.key.ID, t.Lease) // on failure the lease expires
+		_ = m.Locker().Release(ctx, t.Key.ID, t.Lease) // on failure the lease expires
 	}
 	return unconfirmed, nil
 }
@@ -116,56 +107,60 @@ func (m *Manager) transit(ctx context.Context, s *Session, t *transition) (uncon
 func (m *Manager) endInstead(ctx context.Context, s *Session) (unconfirmed []string, err error) {
 	var deleted Deleted
 	if s.Saved() { // otherwise the session had already ended when the request opened it
-		deleted, err = m.DeleteWith(ctx, s.ID(), DeleteOptions{Proof: s.Proof()})
+		deleted, err = m.DeleteWith(ctx, s.ID(), rules.DeleteOptions{Proof: s.Proof()})
 	}
 	if err != nil {
 		return nil, err
 	}
 	endedEarlier := deleted.Last == nil // as after a double click
-	return deleted.Unconfirmed, &RaceError{Result: Result{Outcome: Ended}, Cause: ErrGone, unlisted: endedEarlier}
+	lost := &rules.RaceError{Result: rules.Result{Outcome: rules.Ended}, Cause: rules.ErrGone, Unlisted: endedEarlier}
+	return deleted.Unconfirmed, lost
 }
 
 // commitOrWait is like tryTransition, but acquires the session's lock if that is necessary. A logout never waits.
-func (m *Manager) commitOrWait(ctx context.Context, t *transition) (plan, *storedRevision, error) {
-	p, saved, err := m.tryTransition(ctx, t, t.view.lease)
-	if !errors.Is(err, ErrLocked) || t.lock.token != 0 || t.unbindsUser() {
+// held is the request's lease, or nil.
+func (m *Manager) commitOrWait(
+	ctx context.Context, t *rules.Transition, held *Lease,
+) (rules.Plan, *storedRevision, error) {
+	p, saved, err := m.tryTransition(ctx, t, held)
+	if !errors.Is(err, rules.ErrLocked) || t.Lock.Token != 0 || t.UnbindsUser() {
 		return p, saved, err
 	}
-	lease, err := m.awaitLock(ctx, &t.request, LeaseOptions{})
+	lease, err := m.awaitLock(ctx, &t.Proposal, LeaseOptions{})
 	switch {
 	case err == nil:
 		defer lease.Release(ctx) //nolint:errcheck // on failure the lease expires
-	case !errors.Is(err, ErrGone) && !errors.Is(err, ErrNotFound): // a session that has ended needs no lock
-		return plan{}, nil, err
+	case !errors.Is(err, rules.ErrGone) && !errors.Is(err, rules.ErrNotFound): // a session that has ended needs no lock
+		return rules.Plan{}, nil, err
 	}
 	return m.tryTransition(ctx, t, lease)
 }
 
 // tryTransition runs the rules for a transition under lease, which may be nil.
 func (m *Manager) tryTransition(
-	ctx context.Context, t *transition, lease *Lease,
-) (p plan, saved *storedRevision, err error) {
+	ctx context.Context, t *rules.Transition, lease *Lease,
+) (p rules.Plan, saved *storedRevision, err error) {
 	turns, err := m.awaitUsers(ctx, t)
 	if err != nil {
-		return plan{}, nil, err
+		return rules.Plan{}, nil, err
 	}
 	for _, own := range turns {
 		defer own.End()
 	}
-	t.lock = heldLease{token: t.Lease}
+	t.Lock = rules.HeldLease{Token: t.Lease}
 	if lease != nil {
-		if t.lock, err = lease.beginSave(false); err != nil {
-			return plan{}, nil, err
+		if t.Lock, err = lease.beginSave(false); err != nil {
+			return rules.Plan{}, nil, err
 		}
 		defer func() { lease.endSave(false, err) }()
 	}
-	if lease != nil && !t.inPlace {
-		finishMove := lease.beginMove(t.key)
+	if lease != nil && !t.InPlace {
+		finishMove := lease.beginMove(t.Key)
 		defer func() { finishMove(saved != nil && saved.Value.Lease != nil) }()
 	}
 	sent := false // whether an earlier attempt has tried to write a user
 	p, saved, err = m.sessions.run(ctx,
-		func(level Level) (fetched, error) {
+		func(level Level) (rules.Fetched, error) {
 			if sent {
 				for _, own := range turns {
 					own.Conflicted()
@@ -175,51 +170,51 @@ func (m *Manager) tryTransition(
 			if err != nil {
 				return read, err
 			}
-			return read, m.endTokenBeforeTransition(ctx, read.chain, t)
+			return read, m.endTokenBeforeTransition(ctx, read.Chain, t)
 		},
-		func(read fetched) (plan, error) {
-			p, err := m.rules().transition(read, t)
-			sent = len(p.users) > 0
+		func(read rules.Fetched) (rules.Plan, error) {
+			p, err := m.rules().Transition(read, t)
+			sent = len(p.Users) > 0
 			return p, err
 		})
-	if err == nil && len(p.unlisted) > 0 {
-		m.sessions.users.unlistings.complete(saved.Value.userKey(), p.unlisted)
+	if err == nil && len(p.Unlisted) > 0 {
+		m.sessions.users.unlistings.complete(saved.Value.UserKey(), p.Unlisted)
 	}
-	if errors.Is(err, ErrOutcomeUnknown) && t.Secret == "" && t.authenticates() && !t.inPlace {
+	if errors.Is(err, ErrOutcomeUnknown) && t.Secret == "" && t.Authenticates() && !t.InPlace {
 		// The caller gets an error, so no browser will learn the new secret. If the login was applied to a stored
 		// session, leave the result: a repeated login needs the chain to be live in order to keep the attributes. A
 		// session without a predecessor is of no use to anyone, so end it in any case.
 		cas := store.Absent
-		if t.view.base == nil {
+		if t.View.IsNew() {
 			cas = store.Any
 		}
-		m.sessions.abandon(t.key, cas)
+		m.sessions.abandon(t.Key, cas)
 	}
 	return p, saved, err
 }
 
 // awaitUsers waits for a turn on each user record that a transition will write, judging by what the request has loaded.
-func (m *Manager) awaitUsers(ctx context.Context, t *transition) ([]*turn.Turn, error) {
-	var loaded chain
-	if t.view.base != nil {
-		loaded = chain{t.view.base}
+func (m *Manager) awaitUsers(ctx context.Context, t *rules.Transition) ([]*turn.Turn, error) {
+	var loaded rules.Chain
+	if !t.View.IsNew() {
+		loaded = rules.Chain{t.View.Base}
 	}
-	user, previous := t.userNames(loaded)
+	user, previous := t.UserNames(loaded)
 	queues := m.sessions.users.turns
 	var turns []*turn.Turn
 	switch {
 	case user == "":
-	case t.logsOut():
-		turns = append(turns, queues.AwaitUrgent(ctx, userKey(m.tenant, user)))
+	case t.LogsOut():
+		turns = append(turns, queues.AwaitUrgent(ctx, rules.UserKey(m.tenant, user)))
 	default:
-		own, err := queues.Await(ctx, userKey(m.tenant, user))
+		own, err := queues.Await(ctx, rules.UserKey(m.tenant, user))
 		if err != nil {
 			return nil, err
 		}
 		turns = append(turns, own)
 	}
 	if previous != "" { // two opposite changes of user cannot deadlock, because turns time out
-		turns = append(turns, queues.AwaitUrgent(ctx, userKey(m.tenant, previous)))
+		turns = append(turns, queues.AwaitUrgent(ctx, rules.UserKey(m.tenant, previous)))
 	}
 	return turns, nil
 }
@@ -227,82 +222,85 @@ func (m *Manager) awaitUsers(ctx context.Context, t *transition) ([]*turn.Turn, 
 // readForTransition reads the old ID, the new ID and the users. The first attempt starts from the revision that the
 // request has loaded, and takes the new ID to be free. So a login takes two round trips: the read of the user, and the
 // transaction.
-func (m *Manager) readForTransition(ctx context.Context, t *transition, level Level) (read fetched, err error) {
-	switch base := t.view.base; {
-	case t.oldID() == "" || base == nil && !t.authenticates():
+func (m *Manager) readForTransition(
+	ctx context.Context, t *rules.Transition, level Level,
+) (read rules.Fetched, err error) {
+	switch base := entryOf(t.View.Base); {
+	case t.OldID() == "" || base == nil && !t.Authenticates():
 	case base != nil && level != Latest:
 		read, err = m.sessions.reread(ctx, base, level)
 	default:
-		read, err = m.readChain(ctx, t.oldID(), Latest)
+		read, err = m.readChain(ctx, t.OldID(), Latest)
 	}
-	if err != nil && !errors.Is(err, ErrNotFound) {
+	if err != nil && !errors.Is(err, rules.ErrNotFound) {
 		return read, err
 	}
-	if len(read.chain) > 0 && read.chain[0].Value.superseded {
+	if len(read.Chain) > 0 && read.Chain[0].Value.Superseded {
 		return read, record.ErrStale
 	}
-	read.current = level == Latest
-	m.Locker().inspect(&read, t.lock)
+	read.Current = level == Latest
+	m.Locker().inspect(&read, t.Lock)
 
-	if level == Latest && !t.inPlace {
-		read.taken, err = m.sessions.fetch(ctx, t.key, m.sessions.want(Latest))
+	if level == Latest && !t.InPlace {
+		taken, err := m.sessions.fetch(ctx, t.Key, m.sessions.want(Latest))
+		read.Taken = forRules(taken)
 		switch {
-		case errors.Is(err, ErrCorrupt):
-			return read, ErrExists
-		case !errors.Is(err, ErrNotFound):
+		case errors.Is(err, rules.ErrCorrupt):
+			return read, rules.ErrExists
+		case !errors.Is(err, rules.ErrNotFound):
 			return read, err
 		}
 	}
 
-	if read.origin, err = m.readOrigin(ctx, t, read.chain); err != nil {
+	if read.Origin, err = m.readOrigin(ctx, t, read.Chain); err != nil {
 		return read, err
 	}
 	users := m.Users()
-	user, previous := t.userNames(read.chain)
+	user, previous := t.UserNames(read.Chain)
 	var userErr, epochErr error
 	lookup := m.sessions.epochs.lookup(ctx, m.tenant, m.Now())
-	read.user, userErr = users.get(ctx, user, level)
-	read.epoch, epochErr = lookup.wait()
+	read.User, userErr = users.get(ctx, user, level)
+	read.Epoch, epochErr = lookup.wait()
 	if err := cmp.Or(userErr, epochErr); err != nil {
 		return read, err
 	}
-	if read.user != nil && !t.LogoutOthers {
-		read.dead = m.sessions.users.unlistings.pending(users.key(user))
-		read.dead = append(read.dead, users.findDead(ctx, m.rules().forTransition(read, t).toCheck(read, t))...)
+	if read.User.Value != nil && !t.LogoutOthers {
+		read.Dead = m.sessions.users.unlistings.pending(users.key(user))
+		read.Dead = append(read.Dead, users.findDead(ctx, m.rules().ToCheck(read, t))...)
 	}
-	read.previousUser, err = users.get(ctx, previous, level)
+	read.PreviousUser, err = users.get(ctx, previous, level)
 	return read, err
 }
 
 // readOrigin returns the chain of a login's origin. That is nearly always old, the chain of its cookie.
-func (m *Manager) readOrigin(ctx context.Context, t *transition, old chain) (chain, error) {
-	id := t.view.origin.id
-	if id == "" || id == t.oldID() || !t.authenticates() {
+func (m *Manager) readOrigin(ctx context.Context, t *rules.Transition, old rules.Chain) (rules.Chain, error) {
+	id := t.View.Origin.ID
+	if id == "" || id == t.OldID() || !t.Authenticates() {
 		return old, nil
 	}
 	read, err := m.sessions.readChain(ctx, m.key(id), Latest)
-	if errors.Is(err, ErrNotFound) {
+	if errors.Is(err, rules.ErrNotFound) {
 		return nil, nil
 	}
-	return read.chain, err
+	return read.Chain, err
 }
 
 // cleanUp ends the sessions that a committed transition has displaced. It is best effort: a session over the limit
 // stays listed until it is deleted, so the next login evicts it again.
-func (m *Manager) cleanUp(ctx context.Context, t *transition, p plan, user string, began proto.Version) {
+func (m *Manager) cleanUp(ctx context.Context, t *rules.Transition, p rules.Plan, user string, began proto.Version) {
 	ctx = record.WithoutOperation(ctx)
 	// Evictions would otherwise use LogoutLane, where a flood of logins could crowd out real logouts.
 	ctx = monitor.WithLane(ctx, monitor.ReleaseLane)
-	m.evict(ctx, user, m.Users().choose(ctx, p.eviction), began)
+	m.evict(ctx, user, m.Users().choose(ctx, p.Eviction), began)
 	// The request's lock has stayed with the session of a concurrent login. Release it only after the evictions, or a
 	// waiter could lock a session that is about to be deleted.
-	if t.Lease != 0 && p.lockedID != "" {
-		_ = m.Locker().Release(ctx, p.lockedID, t.Lease)
+	if t.Lease != 0 && p.LockedID != "" {
+		_ = m.Locker().Release(ctx, p.LockedID, t.Lease)
 	}
 	if t.LogoutOthers {
-		m.Users().clearLater(user, p.others)
+		m.Users().clearLater(user, p.Others)
 	} else {
-		m.Users().pruneLater(user, p.others)
+		m.Users().pruneLater(user, p.Others)
 	}
 }
 
@@ -319,12 +317,12 @@ func (m *Manager) evict(ctx context.Context, user string, ids []string, began pr
 			break
 		}
 		deletes.Go(func() error {
-			_, err := m.delete(ctx, id, deletion{began: began, evicts: true})
+			_, err := m.delete(ctx, id, rules.Deletion{Began: began, Evicts: true})
 			if err == nil {
 				m.evicted.Add(1)
 			}
-			if errors.Is(err, ErrNotFound) {
-				m.sessions.unlistIDLater(userKey(m.tenant, user), id)
+			if errors.Is(err, rules.ErrNotFound) {
+				m.sessions.unlistIDLater(rules.UserKey(m.tenant, user), id)
 				return nil
 			}
 			return err

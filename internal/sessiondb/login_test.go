@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
@@ -174,14 +175,14 @@ func TestLoginWithUnknownOutcomeIsFenced(t *testing.T) {
 }
 
 func TestStrictLoginConflictsOnlyWithWhatItHasSeen(t *testing.T) {
-	onVirtualTime(t, func(o *Options) { o.Conflict = Strict }, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, func(o *Options) { o.Conflict = rules.Strict }, func(t *testing.T, n *nodes) {
 		stale := n.create(0, nil)
 		n.succeed(nil, uses["save"](n, 1, n.load(1, stale.ID())))
-		login := Login{User: "ann", Request: Request{Seen: Digests{}, Change: func(s *Session) error {
+		login := Login{User: "ann", Request: Request{Seen: rules.Digests{}, Change: Change(func(s *Session) error {
 			s.Replace(nil)
 			return nil
-		}}}
-		if _, err := n.all[0].Rotate(t.Context(), stale, login); !errors.Is(err, ErrConflict) {
+		})}}
+		if _, err := n.all[0].Rotate(t.Context(), stale, login); !errors.Is(err, rules.ErrConflict) {
 			t.Errorf("Rotate() with Seen = %v, want ErrConflict", err)
 		}
 		login.Seen = nil

@@ -12,6 +12,7 @@ import (
 
 	"klatch/internal/clock"
 	"klatch/internal/record/pager"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/storage/scanner"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
@@ -151,7 +152,7 @@ func TestLogoutAllEndsWatchesAtOnce(t *testing.T) {
 			began := time.Now()
 			time.AfterFunc(time.Second, func() { n.succeed(n.all[0].LogoutAll(t.Context())) })
 			err := n.all[node].Watch(t.Context(), s.ID(), s, false)
-			if took := time.Since(began); !errors.Is(err, ErrGone) || took != time.Second {
+			if took := time.Since(began); !errors.Is(err, rules.ErrGone) || took != time.Second {
 				t.Errorf("Watch() on node %d = %v after %s, want ErrGone after 1s", node, err, took)
 			}
 		})
@@ -162,7 +163,7 @@ func TestLogoutAllNotifiesListenersAndLeavesNoRecords(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		const sessions = 20
 		for i := range sessions {
-			s, err := n.all[1].Start(Draft{User: fmt.Sprint(i % 3), Idle: Never})
+			s, err := n.all[1].Start(Draft{User: fmt.Sprint(i % 3), Idle: rules.Never})
 			n.succeed(nil, errors.Join(err, s.SetListener("app"), n.all[1].Commit(t.Context(), s, Request{})))
 		}
 		n.succeed(n.all[0].LogoutAll(t.Context()))
@@ -185,7 +186,7 @@ func TestLogoutAllSweepsHoweverLongItTakes(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		const delay = 8 * time.Second
 		for range sweepWorkers * (scanner.Timeout + time.Minute) / delay {
-			s, err := n.all[1].Start(Draft{Idle: Never})
+			s, err := n.all[1].Start(Draft{Idle: rules.Never})
 			n.succeed(nil, errors.Join(err, n.all[1].Commit(t.Context(), s, Request{})))
 		}
 		n.store.Inject(fake.Put, fake.Delay(delay))
@@ -218,7 +219,7 @@ func TestOneNodeSweepsAnIdleTenantOnce(t *testing.T) {
 		for i := range 100 {
 			tenants = append(tenants, fmt.Sprint("t", i))
 		}
-		_, err := n.all[0].Create(t.Context(), Draft{Idle: Never})
+		_, err := n.all[0].Create(t.Context(), Draft{Idle: rules.Never})
 		n.succeed(nil, err)
 		_, err = n.all[0].sessions.epochs.advance(t.Context(), proto.DefaultTenant) // a logout without its sweep
 		n.succeed(nil, err)
@@ -243,7 +244,7 @@ func TestOneNodeSweepsAnIdleTenantOnce(t *testing.T) {
 func TestLogoutAllSweepsAgainAfterAFailedWrite(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		defer n.resumeSweeps(proto.DefaultTenant)()
-		_, err := n.all[0].Create(t.Context(), Draft{Idle: Never})
+		_, err := n.all[0].Create(t.Context(), Draft{Idle: rules.Never})
 		n.succeed(nil, err)
 		n.store.Inject(fake.Put, func(op *fake.Op) error {
 			if op.Key.Kind == proto.KindSession {
@@ -264,7 +265,7 @@ func TestLogoutAllSweepsAgainAfterAFailedWrite(t *testing.T) {
 func TestLogoutAllSweepsAfterAnOutage(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		defer n.resumeSweeps(proto.DefaultTenant)()
-		s, err := n.all[1].Start(Draft{Idle: Never})
+		s, err := n.all[1].Start(Draft{Idle: rules.Never})
 		n.succeed(nil, errors.Join(err, n.all[1].Commit(t.Context(), s, Request{})))
 		n.store.Inject(fake.List, fake.Fail(store.ErrUnavailable))
 		n.succeed(n.all[0].LogoutAll(t.Context()))

@@ -8,6 +8,7 @@ import (
 
 	"klatch/internal/record"
 	"klatch/internal/sessiondb/races"
+	"klatch/internal/sessiondb/rules"
 	"klatch/proto"
 )
 
@@ -41,10 +42,10 @@ type Manager struct {
 	// them fit in the CPU cache.
 	*shared
 	tenant    string
-	settings  Settings
+	settings  rules.Settings
 	userWatch *userWatch
 
-	application Application // see For
+	application rules.Application // see For
 }
 
 // shared is the state common to all tenants' managers on a node. Record keys include the tenant.
@@ -65,7 +66,7 @@ type shared struct {
 // New returns a node's Manager, or ErrInvalid if a required option is missing. The caller must close it.
 func New(opts Options) (*Manager, error) {
 	if opts.Records == nil || opts.Records.Node == "" || opts.Records.Writer == 0 {
-		return nil, fmt.Errorf("%w: Records, with Node and Writer, is required", ErrInvalid)
+		return nil, fmt.Errorf("%w: Records, with Node and Writer, is required", rules.ErrInvalid)
 	}
 	if opts.Serving == nil {
 		opts.Serving = func(string) bool { return true }
@@ -87,7 +88,7 @@ func New(opts Options) (*Manager, error) {
 	}
 	m := &Manager{&shared{
 		opts: opts, records: opts.Records, locks: newLockTable(opts.Records, opts.Gone), conflicts: races.NewLog(),
-	}, proto.DefaultTenant, opts.Settings.withDefaults(), new(userWatch), Application{}}
+	}, proto.DefaultTenant, opts.Settings.withDefaults(), new(userWatch), rules.Application{}}
 	m.sessions = newSessionTable(m.records, tableOptions{
 		locks: m.locks, writable: opts.Writable, replicates: m.replicates, notified: m.onNotification,
 	})
@@ -110,7 +111,7 @@ func (m *Manager) Close() error {
 // old records.
 func (m *Manager) Tenant(name string, settings Settings) *Manager {
 	watch := m.of(proto.Key{Tenant: name}).userWatch
-	other := &Manager{m.shared, name, settings.withDefaults(), watch, Application{}}
+	other := &Manager{m.shared, name, settings.withDefaults(), watch, rules.Application{}}
 	m.others.Store(name, other)
 	return other
 }
@@ -160,21 +161,19 @@ func (m *Manager) of(key proto.Key) *Manager {
 	if key.Tenant == m.tenant {
 		return m
 	}
-	return &Manager{m.shared, key.Tenant, m.settings, new(userWatch), Application{}}
+	return &Manager{m.shared, key.Tenant, m.settings, new(userWatch), rules.Application{}}
 }
 
-func (m *Manager) key(id string) proto.Key { return sessionKey(m.tenant, id) }
-
-func (m *Manager) rules() rules { return rules{m.sessions.rules(), &m.settings, m.application} }
+func (m *Manager) key(id string) proto.Key { return rules.SessionKey(m.tenant, id) }
 
 // TenantName returns the name of the manager's tenant.
 func (m *Manager) TenantName() string { return proto.TenantName(m.tenant) }
 
 // Settings returns the tenant's settings, with the defaults applied.
-func (m *Manager) Settings() Settings { return m.settings }
+func (m *Manager) Settings() Settings { return Settings(m.settings) }
 
 // Locking returns the tenant's default for requests.
-func (m *Manager) Locking() Locking { return m.settings.Locking }
+func (m *Manager) Locking() rules.Locking { return m.settings.Locking }
 
 // Now returns the node's time.
 func (m *Manager) Now() time.Time { return m.records.Now() }
@@ -182,11 +181,8 @@ func (m *Manager) Now() time.Time { return m.records.Now() }
 // MaxBytes returns the size limit of one stored session.
 func (m *Manager) MaxBytes() int { return m.settings.MaxBytes }
 
-// MaxChangeBytes returns the size limit of a request that changes a session. A login may repeat all of its attributes.
-func (m *Manager) MaxChangeBytes() int {
-	limit := m.settings.maxExpandedBytes()
-	return limit + headroom(limit)
-}
+// MaxChangeBytes returns the size limit of a request that changes a session.
+func (m *Manager) MaxChangeBytes() int { return m.settings.MaxChangeBytes() }
 
 // LeaseWait returns the default timeout for acquiring a lease.
 func (m *Manager) LeaseWait() time.Duration { return m.settings.LeaseWait }

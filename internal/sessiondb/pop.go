@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+
+	"klatch/internal/sessiondb/rules"
 )
 
 // Pop removes the named value and commits the removal, unless accept returns an error for it. accept is called once per
@@ -12,61 +14,52 @@ import (
 // The value is the latest one, so the view then shows the latest revision too. If something that the request has read
 // has changed in that revision, Pop returns a ConflictError. Neither applies to an independent attribute.
 func (m *Manager) Pop(
-	ctx context.Context, s *Session, name string, response Response, accept func(Value) error,
+	ctx context.Context, s *Session, name string, response rules.Response, accept func(Value) error,
 ) (found bool, err error) {
 	defer s.Read(name) // last, so that a request that loses the value to another has no conflict
 	fork := s.fork()
 	value, visible := fork.Peek(name)
-	own, changed := fork.changes[name]
 	switch {
 	case !visible:
 		return false, nil
-	case fork.base == nil, changed && !own.isDelta(): // no other request can see the value
+	case fork.view.IsNew(), fork.view.Overwrites(name): // no other request can see the value
 		if err := accept(value); err != nil {
 			return false, err
 		}
 		s.Delete(name)
 		return true, nil
 	}
-	independent := m.settings.isIndependent(name)
+	independent := m.settings.IsIndependent(name)
 	if independent {
-		response = Response{} // losing a message is no conflict
+		response = rules.Response{} // losing a message is no conflict
 	}
 	remove := func(latest *Session) error {
 		if latest.UnderOldID() {
-			return ErrReplaced
+			return rules.ErrReplaced
 		}
 		if !independent {
-			if err := m.rules().checkMerges(&request{view: fork.state}, latest.record); err != nil {
+			if err := m.rules().CheckMerges(fork.view, latest.view.Record); err != nil {
 				return err
 			}
 		}
-		v, stored := latest.Peek(name)
-		if changed {
-			v, _ = own.apply(v)
-		}
-		found = stored || changed
+		var v Value
+		v, found = fork.view.PeekIn(latest.view.Record, name)
 		if !found {
 			return nil
 		}
 		latest.Delete(name)
 		return accept(v)
 	}
-	saved, _, err := m.save(ctx, fork, Request{Change: rememberFailure(remove), Conflict: Merge, Response: response})
+	req := Request{Change: Change(rememberFailure(remove)), Conflict: rules.Merge, Response: response}
+	saved, _, err := m.save(ctx, fork, req)
 	switch {
-	case independent && errors.Is(err, ErrGone): // after a rotation, a message is left for the new cookie
+	case independent && errors.Is(err, rules.ErrGone): // after a rotation, a message is left for the new cookie
 		return false, nil
 	case err != nil:
 		return false, fmt.Errorf("popping a session value: %w", err)
 	}
-	before := fork.state
-	v := verdict{behind: independent, wrote: found && !independent}
-	v.edit.changes = changes{name: {kind: deleteValue}}
-	v.Next = before.snapshot().Position
-	v.note(saved.Value.Changed, saved.Value.Changed)
-	fork.advance(saved, v)
-	fork.edit = before.edit
-	fork.changes = before.changes.filter(func(other string) bool { return other != name })
+	before := fork.view
+	fork.view.AdvancePop(forRules(saved), name, found, independent)
 	s.join(fork, before)
 	return found, nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"klatch/internal/clock"
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/rules"
 	"klatch/proto"
 )
 
@@ -32,9 +33,9 @@ const (
 // tokens returns a manager for the remember tokens of m's application. They have a limit of their own for each user.
 func (m *Manager) tokens() *Manager {
 	other := *m
-	other.application.tokens = true
+	other.application = m.application.Tokens()
 	other.settings.MaxSessions = max(m.settings.MaxSessions, defaultMaxSessions)
-	other.settings.OverLimit = DropOldest
+	other.settings.OverLimit = rules.DropOldest
 	return &other
 }
 
@@ -56,7 +57,7 @@ func (m *Manager) Remembered(ctx context.Context, token Secret) (user string, id
 			return "", 0, err
 		}
 	}
-	return "", 0, ErrNotFound
+	return "", 0, rules.ErrNotFound
 }
 
 // Forget ends a remember token. It is not an error if there is none.
@@ -69,7 +70,7 @@ func (m *Manager) endToken(ctx context.Context, id string) error {
 	if id == "" {
 		return nil
 	}
-	_, err := m.For(Application{}).tokens().Delete(record.WithoutOperation(ctx), id)
+	_, err := m.For(rules.Application{}).tokens().Delete(record.WithoutOperation(ctx), id)
 	return err
 }
 
@@ -82,8 +83,8 @@ func (m *Manager) IssueToken(ctx context.Context, id, proof string, token Secret
 		return err
 	}
 	tokens := m.tokens()
-	tokens.application.name = cmp.Or(m.application.name, owner.Value.Application.String())
-	draft := Draft{Secret: tokenMark + token, Request: id, User: owner.Value.User, Idle: idle, Absolute: Never}
+	tokens.application = tokens.application.OrNamed(owner.Value.Application.String())
+	draft := Draft{Secret: tokenMark + token, Request: id, User: owner.Value.User, Idle: idle, Absolute: rules.Never}
 	if _, err := tokens.Create(ctx, draft); err != nil {
 		return err
 	}
@@ -96,23 +97,23 @@ func (m *Manager) IssueToken(ctx context.Context, id, proof string, token Secret
 // if only the session has ended, because the login of another tab may have evicted it.
 func (m *Manager) UseToken(ctx context.Context, id, proof string, token Secret) error {
 	owner, err := m.loggedIn(ctx, id, proof, Latest)
-	if err != nil && !errors.Is(err, ErrGone) {
+	if err != nil && !errors.Is(err, rules.ErrGone) {
 		return err
 	}
 	_, err = m.tokens().Update(ctx, tokenID(token), LoadOptions{Level: Latest}, Request{}, func(s *Session) error {
 		if owner != nil && s.User() != owner.Value.User {
-			return ErrGone
+			return rules.ErrGone
 		}
-		return s.SetTimeouts(0, Never) // undoes evictToken
+		return s.SetTimeouts(0, rules.Never) // undoes evictToken
 	})
 	switch {
-	case errors.Is(err, ErrNotFound), errors.Is(err, ErrGone):
-		_, err = m.DeleteWith(ctx, id, DeleteOptions{Proof: proof})
-		return cmp.Or(err, ErrLoggedOut)
+	case errors.Is(err, rules.ErrNotFound), errors.Is(err, rules.ErrGone):
+		_, err = m.DeleteWith(ctx, id, rules.DeleteOptions{Proof: proof})
+		return cmp.Or(err, rules.ErrLoggedOut)
 	case err != nil || owner == nil:
 		return err
 	}
-	if err := m.link(ctx, id, proof, owner.Value.User, tokenID(token)); !errors.Is(err, ErrGone) {
+	if err := m.link(ctx, id, proof, owner.Value.User, tokenID(token)); !errors.Is(err, rules.ErrGone) {
 		return err
 	}
 	return nil
@@ -125,13 +126,13 @@ func (m *Manager) loggedIn(ctx context.Context, id, proof string, level Level) (
 		return nil, goneIfNotFound(err)
 	}
 	now := m.Now()
-	if err := read.chain.writable(m.sessions.accessTo(read.chain[0].Value, m.Begin(now), proof), now); err != nil {
+	if err := read.Chain.Writable(m.sessions.accessTo(read.Chain[0].Value, m.Begin(now), proof), now); err != nil {
 		return nil, err
 	}
-	if live := read.chain.last(); live.Value.User != "" {
-		return live, nil
+	if live := read.Chain.Last(); live.Value.User != "" {
+		return entryOf(live), nil
 	}
-	return nil, fmt.Errorf("%w: it has no user", ErrGone)
+	return nil, fmt.Errorf("%w: it has no user", rules.ErrGone)
 }
 
 // link makes a session of user name a token. That is no change of the session, so it conflicts with no request.
@@ -142,31 +143,31 @@ func (m *Manager) link(ctx context.Context, id, proof, user, token string) error
 		case err != nil:
 			return err
 		case entry.Value.User != user:
-			return errUserChanged
+			return rules.ErrUserChanged
 		case entry.Value.RememberToken() == token:
 			return nil
 		}
 		if err := m.endToken(ctx, entry.Value.RememberToken()); err != nil {
 			return err
 		}
-		next := m.rules().nextRecord(entry)
+		next := m.rules().NextRecord(entry.Value)
 		next.Remember = &proto.RememberMe{Token: token}
-		_, err = m.sessions.rewrite(ctx, entry, next, proto.Touched{Key: entry.Value.key, Version: next.Version})
+		_, err = m.sessions.rewrite(ctx, entry, next, proto.Touched{Key: entry.Value.Key, Version: next.Version})
 		return err
 	})
 }
 
 // endTokenBeforeDelete ends the token of the session that d is about to end.
-func (m *Manager) endTokenBeforeDelete(ctx context.Context, read fetched, d deletion) error {
-	last := read.chain.last().Value
-	if last.RememberToken() == "" || !last.isLive() {
+func (m *Manager) endTokenBeforeDelete(ctx context.Context, read rules.Fetched, d rules.Deletion) error {
+	last := read.Chain.Last().Value
+	if last.RememberToken() == "" || !last.IsLive() {
 		return nil
 	}
-	p, _ := m.rules().delete(read, d) // the caller gets any refusal from its own call
-	if len(p.sessions) == 0 || p.sessions[0].Key != last.key {
+	p, _ := m.rules().Delete(read, d) // the caller gets any refusal from its own call
+	if len(p.Sessions) == 0 || p.Sessions[0].Key != last.Key {
 		return nil
 	}
-	if d.evicts && m.evictToken(ctx, last.RememberToken()) == nil {
+	if d.Evicts && m.evictToken(ctx, last.RememberToken()) == nil {
 		return nil
 	}
 	return m.endToken(ctx, last.RememberToken())
@@ -176,7 +177,7 @@ func (m *Manager) endTokenBeforeDelete(ctx context.Context, read fetched, d dele
 // a limit of one session, a browser that has restarted logs in by its token, and that login evicts its own earlier
 // session. Only such a token has an absolute timeout.
 func (m *Manager) evictToken(ctx context.Context, id string) error {
-	_, err := m.For(Application{}).tokens().Update(ctx, id, LoadOptions{Passive: true}, Request{Passive: true},
+	_, err := m.For(rules.Application{}).tokens().Update(ctx, id, LoadOptions{Passive: true}, Request{Passive: true},
 		func(s *Session) error {
 			return s.SetTimeouts(0, m.Now().Sub(s.LoggedIn()).Truncate(time.Second)+evictedTokenLife)
 		})
@@ -184,12 +185,12 @@ func (m *Manager) evictToken(ctx context.Context, id string) error {
 }
 
 // endTokenBeforeTransition ends the token of the session whose user t is about to log out.
-func (m *Manager) endTokenBeforeTransition(ctx context.Context, old chain, t *transition) error {
-	if len(old) == 0 || !old.live() {
+func (m *Manager) endTokenBeforeTransition(ctx context.Context, old rules.Chain, t *rules.Transition) error {
+	if len(old) == 0 || !old.IsLive() {
 		return nil
 	}
-	last := old.last().Value
-	reaches := old[0].Value.isLive() || t.view.accessTo(old[0].Value) != mayRead
+	last := old.Last().Value
+	reaches := old[0].Value.IsLive() || t.View.AccessTo(old[0].Value) != rules.MayRead
 	if reaches && (t.Unbind || (t.User != "" && t.User != last.User)) {
 		return m.endToken(ctx, last.RememberToken())
 	}

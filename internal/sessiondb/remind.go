@@ -8,6 +8,7 @@ import (
 
 	"klatch/internal/record/quota"
 	"klatch/internal/sessiondb/reminder"
+	"klatch/internal/sessiondb/rules"
 	"klatch/proto"
 )
 
@@ -20,21 +21,18 @@ const logoutWait = 500 * time.Millisecond
 //
 // A reminder on which a session depends is durable before the commit, so that no crash can separate them. An optional
 // one shares the commit's round trip.
-func (t *sessionTable) withReminders(ctx context.Context, p plan, once bool, commit func() error) error {
-	if len(p.reminders) == 0 {
-		return commit()
+func (t *sessionTable) withReminders(ctx context.Context, p rules.Plan, once bool, commit func() error) error {
+	if len(p.Sessions) == 1 && p.Sessions[0].Base.Value == nil && !once {
+		return t.createWithReminder(ctx, p.Reminders[0], commit)
 	}
-	if len(p.sessions) == 1 && p.sessions[0].Base == nil && !once {
-		return t.createWithReminder(ctx, p.reminders[0], commit)
-	}
-	pending := make([]*reminder.Pending, len(p.reminders))
-	for i, w := range p.reminders {
+	pending := make([]*reminder.Pending, len(p.Reminders))
+	for i, w := range p.Reminders {
 		pending[i] = t.remind(w)
 		switch {
-		case w.optional:
-		case p.logsOut:
+		case w.Optional:
+		case p.LogsOut:
 			if !t.awaitBriefly(ctx, w, pending[i]) {
-				p.markUnreminded(w.ID)
+				p.MarkUnreminded(w.ID)
 			}
 		default:
 			if err := pending[i].Wait(ctx); err != nil {
@@ -43,8 +41,8 @@ func (t *sessionTable) withReminders(ctx context.Context, p plan, once bool, com
 		}
 	}
 	err := commit()
-	for i, w := range p.reminders {
-		if w.optional && (err == nil || errors.Is(err, ErrOutcomeUnknown)) {
+	for i, w := range p.Reminders {
+		if w.Optional && (err == nil || errors.Is(err, ErrOutcomeUnknown)) {
 			t.awaitBriefly(ctx, w, pending[i])
 		}
 	}
@@ -53,9 +51,9 @@ func (t *sessionTable) withReminders(ctx context.Context, p plan, once bool, com
 
 // createWithReminder writes a new session and its reminder concurrently. A crash may leave the session without one, but
 // then it has not been acknowledged, and a retry adds the reminder.
-func (t *sessionTable) createWithReminder(ctx context.Context, w reminderWrite, commit func() error) error {
+func (t *sessionTable) createWithReminder(ctx context.Context, w rules.ReminderWrite, commit func() error) error {
 	var pending *reminder.Pending
-	if !t.records.Quotas.Scarce(w.tenant, quota.Sessions) { // refused sessions must not fill the queue
+	if !t.records.Quotas.Scarce(w.Tenant, quota.Sessions) { // refused sessions must not fill the queue
 		pending = t.remind(w)
 	}
 	if err := commit(); err != nil {
@@ -71,7 +69,7 @@ func (t *sessionTable) createWithReminder(ctx context.Context, w reminderWrite, 
 }
 
 // awaitForCreated waits for the reminder of a session that is already in the store.
-func (t *sessionTable) awaitForCreated(ctx context.Context, w reminderWrite, pending *reminder.Pending) error {
+func (t *sessionTable) awaitForCreated(ctx context.Context, w rules.ReminderWrite, pending *reminder.Pending) error {
 	if err := pending.Wait(ctx); err != nil {
 		t.remindLater(w)
 		return fmt.Errorf("%w: %v", ErrOutcomeUnknown, err)
@@ -80,7 +78,7 @@ func (t *sessionTable) awaitForCreated(ctx context.Context, w reminderWrite, pen
 }
 
 // awaitBriefly waits for a reminder that must not fail or hold up a logout, and reports whether it is durable.
-func (t *sessionTable) awaitBriefly(ctx context.Context, w reminderWrite, pending *reminder.Pending) bool {
+func (t *sessionTable) awaitBriefly(ctx context.Context, w rules.ReminderWrite, pending *reminder.Pending) bool {
 	ctx, cancel := context.WithTimeout(ctx, logoutWait)
 	defer cancel()
 	if pending.Wait(ctx) != nil {
@@ -91,12 +89,12 @@ func (t *sessionTable) awaitBriefly(ctx context.Context, w reminderWrite, pendin
 }
 
 // remind starts to add a reminder.
-func (t *sessionTable) remind(w reminderWrite) *reminder.Pending {
-	return t.reminders.Add(reminder.Name{Tenant: w.tenant, Listener: w.listener}, w.Reminder)
+func (t *sessionTable) remind(w rules.ReminderWrite) *reminder.Pending {
+	return t.reminders.Add(reminder.Name{Tenant: w.Tenant, Listener: w.Listener}, w.Reminder)
 }
 
 // remindLater keeps trying to add a reminder in the background.
-func (t *sessionTable) remindLater(w reminderWrite) {
-	timer := proto.Key{Tenant: w.tenant, Kind: proto.KindNotice, ID: w.ID + w.Until.String()}
+func (t *sessionTable) remindLater(w rules.ReminderWrite) {
+	timer := proto.Key{Tenant: w.Tenant, Kind: proto.KindNotice, ID: w.ID + w.Until.String()}
 	t.cleanUp(timer, func(ctx context.Context) error { return t.remind(w).Wait(ctx) })
 }

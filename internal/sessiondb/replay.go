@@ -10,6 +10,7 @@ import (
 
 	"klatch/internal/record"
 	"klatch/internal/sessiondb/journal"
+	"klatch/internal/sessiondb/rules"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -37,7 +38,7 @@ func (m *Manager) Logouts() *journal.Journal { return m.sessions.logouts }
 
 // Revokes reports whether the record of a user revokes an application's session that logged in under epoch.
 func Revokes(user *proto.User, application string, epoch uint64) bool {
-	return (&userRecord{User: *user}).revokes(application, epoch)
+	return (&rules.User{User: *user}).Revokes(application, epoch)
 }
 
 // announce adds a logout that the store has acknowledged to the journals of all nodes.
@@ -54,72 +55,43 @@ func (m *Manager) ReceiveLogout(logout proto.Logout) {
 		t.logouts.Add(logout)
 		return
 	}
-	logout.At = min(logout.At, proto.VersionAt(t.rules().now))
+	logout.At = min(logout.At, proto.VersionAt(t.rules().Now))
 	t.cleanups.try(cleanupTimeout, func(ctx context.Context) { // on failure, the peer still has the logout
 		ctx = ForLogout(ctx)
 		switch logout.Key.Kind {
 		case proto.KindEpoch:
 			_, _ = t.epochs.read(ctx, logout.Key.Tenant, Latest) // see epochTable.decodeChecked
 		case proto.KindUser:
-			if user, err := t.users.get(ctx, logout.Key, t.want(Latest)); err == nil && user.Value.shows(logout) {
+			if user, err := t.users.get(ctx, logout.Key, t.want(Latest)); err == nil && user.Value.Shows(logout) {
 				t.logouts.Add(logout)
 			}
 		}
 	})
 }
 
-// shows reports whether the record revokes all sessions that a revocation of its user names.
-func (u *userRecord) shows(logout proto.Logout) bool {
-	return u.lost || slices.ContainsFunc(u.revocations(), func(r proto.Revocation) bool {
-		return r.Epoch > logout.Login && (r.Application == "" || r.Application == logout.Application)
-	})
-}
-
-// announcePlan announces the logouts of a plan that has succeeded. A new ID or another user is a logout too, because
-// the old cookie must not get its former role back.
-func (t *sessionTable) announcePlan(p plan, read fetched) {
-	for _, w := range p.sessions {
-		if w.Base != nil && w.Base.Value.isLive() && (!w.Value.isLive() || w.Value.Nonce != w.Base.Value.Nonce) {
-			t.announceEnd(w.Base.Value)
-		}
-	}
-	for _, w := range p.users {
-		if old := w.base.Value; !old.lost && w.next.Epoch != old.Epoch {
-			t.announceRevocation(w.key, old, w.next)
-		}
-	}
-	if p.repeated { // the earlier attempt may not have learned its outcome
-		for _, entry := range read.chain {
-			if !entry.Value.isLive() {
-				t.announceEnd(entry.Value)
-			}
-		}
-	}
-}
-
-func (t *sessionTable) announceEnd(last *revision) {
-	t.announce(journal.OfSession(last.key, last.Session))
+func (t *sessionTable) announceEnd(last *rules.Revision) {
+	t.announce(journal.OfSession(last.Key, last.Session))
 }
 
 // announceRevocation announces that next has replaced old, or that old was deleted if next is nil. It does nothing if
 // old is nil.
-func (t *sessionTable) announceRevocation(key proto.Key, old *userRecord, next *proto.User) {
-	if old == nil || old.lost {
+func (t *sessionTable) announceRevocation(key proto.Key, old *rules.User, next *proto.User) {
+	if old == nil || old.Lost {
 		return
 	}
-	logout := proto.Logout{Key: key, Login: old.Epoch, At: proto.VersionAt(t.rules().now)}
+	logout := proto.Logout{Key: key, Login: old.Epoch, At: proto.VersionAt(t.rules().Now)}
 	if next != nil {
-		revocations := (&userRecord{User: *next}).revocations()
+		revocations := (&rules.User{User: *next}).LiveRevocations()
 		logout.Application = revocations[len(revocations)-1].Application
 	}
 	t.announce(logout)
 }
 
 // decodeChecked is like decode, and marks a session that has been logged out.
-func (t *sessionTable) decodeChecked(key proto.Key, data []byte) (*revision, error) {
+func (t *sessionTable) decodeChecked(key proto.Key, data []byte) (*rules.Revision, error) {
 	r, err := decode(key, data)
 	if err == nil {
-		r.loggedOut = t.logouts.Ends(key, r.Session)
+		r.LoggedOut = t.logouts.Ends(key, r.Session)
 	}
 	return r, err
 }
@@ -199,7 +171,7 @@ func (m *Manager) replay(ctx context.Context, batch []proto.Logout) error {
 		for _, key := range m.sessions.revived(logout, records[slices.Index(keys, logout.Key)].Value) {
 			writes.Go(func() error {
 				_, err := m.sessions.fetch(ctx, key, m.sessions.want(Latest)) // which ends the session
-				if errors.Is(err, ErrNotFound) || errors.Is(err, ErrCorrupt) {
+				if errors.Is(err, rules.ErrNotFound) || errors.Is(err, rules.ErrCorrupt) {
 					return nil
 				}
 				return err
@@ -212,7 +184,7 @@ func (m *Manager) replay(ctx context.Context, batch []proto.Logout) error {
 // revived returns the sessions that a logout may have to end again. stored is the record that the logout names.
 func (t *sessionTable) revived(logout proto.Logout, stored []byte) (keys []proto.Key) {
 	if logout.Key.Kind == proto.KindSession {
-		if r, err := t.decodeChecked(logout.Key, stored); err == nil && r.loggedOut {
+		if r, err := t.decodeChecked(logout.Key, stored); err == nil && r.LoggedOut {
 			keys = append(keys, logout.Key)
 		}
 		return keys
@@ -224,7 +196,7 @@ func (t *sessionTable) revived(logout proto.Logout, stored []byte) (keys []proto
 	// Another revocation would also end the sessions that have logged in since.
 	for _, listed := range user.Sessions {
 		if journal.Reaches(logout, listed.Application, listed.Bound) {
-			keys = append(keys, sessionKey(logout.Key.Tenant, listed.ID))
+			keys = append(keys, rules.SessionKey(logout.Key.Tenant, listed.ID))
 		}
 	}
 	return keys

@@ -15,6 +15,7 @@ import (
 
 	"klatch/internal/record/pager"
 	"klatch/internal/record/quota"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
@@ -57,7 +58,7 @@ var uses = map[string]func(n *nodes, node int, s *Session) error{
 }
 
 func TestUserRecordLastsAsLongAsItsSessions(t *testing.T) {
-	idles := []time.Duration{10 * time.Minute, time.Hour, 3 * time.Hour, Never}
+	idles := []time.Duration{10 * time.Minute, time.Hour, 3 * time.Hour, rules.Never}
 	for name, use := range uses {
 		for seed := range uint64(5) {
 			t.Run(fmt.Sprint(name, "/", seed), func(t *testing.T) {
@@ -103,7 +104,7 @@ func TestUserRecordLastsAsLongAsItsSessions(t *testing.T) {
 }
 
 func TestRevokedSessionOutlivesItsUserRecord(t *testing.T) {
-	onVirtualTime(t, func(o *Options) { o.Idle = Never }, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, func(o *Options) { o.Idle = rules.Never }, func(t *testing.T, n *nodes) {
 		n.stopUpkeep()
 		first, second := n.login(0, "ann", ""), n.login(0, "ann", "")
 		n.logoutUser(1, "ann")
@@ -183,7 +184,7 @@ func TestEndedSessionHoldsNothing(t *testing.T) {
 			})
 			remove(n, m, s)
 			n.store.Inject(fake.Get|fake.Put, nil)
-			time.Sleep(ttlSlack)
+			time.Sleep(rules.TTLSlack)
 		},
 		"rotation": func(n *nodes, m *Manager, s *Session) {
 			_, _ = m.Rotate(n.t.Context(), s, Login{})
@@ -267,7 +268,7 @@ func TestSessionsDoNotCompeteForTheirUser(t *testing.T) {
 }
 
 func TestUserRecordGoesAfterLogoutBeforeOutage(t *testing.T) {
-	onVirtualTime(t, func(o *Options) { o.Idle = Never }, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, func(o *Options) { o.Idle = rules.Never }, func(t *testing.T, n *nodes) {
 		s := n.login(0, "ann", "")
 		n.store.Inject(fake.Put, func(op *fake.Op) error {
 			n.store.Inject(fake.Put, fake.Fail(store.ErrUnavailable))

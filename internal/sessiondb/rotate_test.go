@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
@@ -53,7 +54,7 @@ func TestRotateLetsInFlightRequestsFinish(t *testing.T) {
 			n.expectContent(n.loadEarly(node, inFlight[1]), wantBefore)
 			before := n.loadLate(node, old)
 			before.Set("x", Bytes([]byte("fixated")))
-			if err := n.all[node].Commit(t.Context(), before, Request{}); !errors.Is(err, ErrGone) {
+			if err := n.all[node].Commit(t.Context(), before, Request{}); !errors.Is(err, rules.ErrGone) {
 				t.Errorf("change under the old id: error %v, want ErrGone", err)
 			}
 		}
@@ -80,7 +81,7 @@ func TestRotateConcurrentHasOneWinner(t *testing.T) {
 			if err == nil {
 				won++
 				n.load(0, all[node].ID())
-			} else if !errors.Is(err, ErrGone) {
+			} else if !errors.Is(err, rules.ErrGone) {
 				t.Error(err)
 			}
 		}
@@ -117,11 +118,13 @@ func TestLogoutByOldID(t *testing.T) {
 		login, logout := n.load(0, old), n.load(1, old)
 		n.rotate(0, login)
 		fixated := n.loadLate(2, old)
-		if _, err := n.all[2].DeleteWith(t.Context(), fixated.ID(), DeleteOptions{Proof: fixated.Proof()}); err != nil {
+		_, err := n.all[2].DeleteWith(t.Context(), fixated.ID(), rules.DeleteOptions{Proof: fixated.Proof()})
+		if err != nil {
 			t.Fatal(err)
 		}
 		n.load(0, login.ID()) // no effect, since it was loaded by the old ID after the login
-		if _, err := n.all[1].DeleteWith(t.Context(), logout.ID(), DeleteOptions{Proof: logout.Proof()}); err != nil {
+		_, err = n.all[1].DeleteWith(t.Context(), logout.ID(), rules.DeleteOptions{Proof: logout.Proof()})
+		if err != nil {
 			t.Fatal(err)
 		}
 		n.expectGone(0, login.ID())
@@ -158,7 +161,8 @@ func TestRotateRefusesLockWaiterPromptly(t *testing.T) {
 		waited := make(chan time.Duration)
 		go func() {
 			start := time.Now()
-			if _, err := n.all[1].Locker().Acquire(t.Context(), id, LeaseOptions{}); !errors.Is(err, ErrReplaced) {
+			_, err := n.all[1].Locker().Acquire(t.Context(), id, LeaseOptions{})
+			if !errors.Is(err, rules.ErrReplaced) {
 				t.Errorf("Acquire() = %v, want ErrReplaced", err)
 			}
 			waited <- time.Since(start)
@@ -178,9 +182,9 @@ func TestRotateKeepsLease(t *testing.T) {
 		l := n.acquire(0, id)
 		n.rotate(0, l.Session())
 		next := l.Session().ID()
-		time.Sleep(2 * ownLease) // forces a renewal
+		time.Sleep(2 * rules.OwnLease) // forces a renewal
 		_, err := n.all[1].Locker().Acquire(t.Context(), next, LeaseOptions{Wait: time.Second})
-		if !errors.Is(err, ErrLocked) {
+		if !errors.Is(err, rules.ErrLocked) {
 			t.Errorf("Acquire() on another node = %v, want ErrLocked", err)
 		}
 		if err := n.commit(l, "x", "1"); err != nil {
@@ -202,7 +206,7 @@ func TestRotateFencesLateHolder(t *testing.T) {
 		next := n.acquire(1, id)
 		n.cut.Store(false)
 		late.Session().Set("x", Bytes([]byte("1")))
-		if _, err := n.all[0].Rotate(t.Context(), late.Session(), Login{}); !errors.Is(err, ErrLockLost) {
+		if _, err := n.all[0].Rotate(t.Context(), late.Session(), Login{}); !errors.Is(err, rules.ErrLockLost) {
 			t.Errorf("Rotate() by the former holder = %v, want ErrLockLost", err)
 		}
 		if err := n.commit(next, "x", "2"); err != nil {
@@ -277,7 +281,7 @@ func TestRotateIsNotStarved(t *testing.T) {
 						return
 					}
 					s.Set(fmt.Sprint(node), Bytes(fmt.Append(nil, i)))
-					if err := m.Commit(t.Context(), s, Request{}); err != nil && !errors.Is(err, ErrGone) {
+					if err := m.Commit(t.Context(), s, Request{}); err != nil && !errors.Is(err, rules.ErrGone) {
 						t.Error(err)
 					}
 					time.Sleep(time.Millisecond)
@@ -302,7 +306,7 @@ func TestClientLeaseCommitsAfterRotate(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := n.all[0].Rotate(t.Context(), s, Login{}); !errors.Is(err, ErrLocked) {
+		if _, err := n.all[0].Rotate(t.Context(), s, Login{}); !errors.Is(err, rules.ErrLocked) {
 			t.Errorf("Rotate() without the token = %v, want ErrLocked", err)
 		}
 		if _, err := n.all[0].Rotate(t.Context(), s, Login{Request: Request{Lease: token}}); err != nil {
@@ -319,7 +323,7 @@ func TestClientLeaseCommitsAfterRotate(t *testing.T) {
 			}
 			return err
 		}
-		if err := save(token + 1); !errors.Is(err, ErrLockLost) {
+		if err := save(token + 1); !errors.Is(err, rules.ErrLockLost) {
 			t.Errorf("Update() with a wrong token = %v, want ErrLockLost", err)
 		}
 		if err := save(token); err != nil {
@@ -355,7 +359,7 @@ func TestClientLeaseOutlivesOldID(t *testing.T) {
 		if _, err := n.all[1].Update(t.Context(), old, LoadOptions{}, commit, func(s *Session) error {
 			set("1")(s)
 			return nil
-		}); !errors.Is(err, ErrNotFound) {
+		}); !errors.Is(err, rules.ErrNotFound) {
 			t.Errorf("Update() after the grace period = %v, want ErrNotFound", err)
 		}
 		if err := n.all[0].Locker().Release(t.Context(), old, token); err != nil {
@@ -375,8 +379,8 @@ func TestRetriedRotationSucceedsAfterSaveUnderOldID(t *testing.T) {
 		inFlight := n.load(0, read.ID())
 		login := Login{User: "ann", Secret: newSecret(), Request: Request{
 			ID:       "key",
-			Change:   func(*Session) error { return nil },
-			Snapshot: &Snapshot{Position: Position{Version: read.Version()}, VersionOnly: true},
+			Change:   Change(func(*Session) error { return nil }),
+			Snapshot: &rules.Snapshot{Position: rules.Position{Version: read.Version()}, VersionOnly: true},
 		}}
 		if _, err := n.all[0].Rotate(t.Context(), n.load(0, read.ID()), login); err != nil {
 			t.Fatal(err)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/telemetry/tracing"
 	"klatch/proto"
 )
@@ -20,7 +21,7 @@ func (m *Manager) SaveTimeoutWithLock() time.Duration {
 	return max(SaveTimeout, m.settings.LeaseWait+SaveTimeout/2)
 }
 
-// Commit saves the changes in s by the rule in rules_validate.go, and updates s with the result. [Session.LastSave]
+// Commit saves the changes in s by the rule in rules/validate.go, and updates s with the result. [Session.LastSave]
 // says whether they were dropped. The first Commit of a session returned by Start creates it. Nothing is written if
 // nothing has changed.
 //
@@ -30,18 +31,18 @@ func (m *Manager) SaveTimeoutWithLock() time.Duration {
 // was applied.
 func (m *Manager) Commit(ctx context.Context, s *Session, req Request) error {
 	fork := s.fork()
-	if fork.base == nil {
-		return m.saveNew(ctx, s, fork.draft, req)
+	if fork.view.IsNew() {
+		return m.saveNew(ctx, s, fork.view.Draft, req)
 	}
-	if !fork.hasChanges() && req.Change == nil && req.IfMatch == 0 && !req.Release {
+	if !fork.view.HasChanges() && req.Change == nil && req.IfMatch == 0 && !req.Release {
 		return nil
 	}
 	saved, v, err := m.save(ctx, fork, req)
 	if err != nil {
 		return fmt.Errorf("saving the session: %w", err)
 	}
-	before := fork.state
-	fork.advance(saved, v)
+	before := fork.view
+	fork.view.Advance(forRules(saved), v)
 	if req.Release {
 		fork.DropLease()
 	}
@@ -49,8 +50,89 @@ func (m *Manager) Commit(ctx context.Context, s *Session, req Request) error {
 	return nil
 }
 
-// Update loads a session and commits it with change as [Request.Change]. If change fails on the latest revision, Update
-// returns that error. Other errors are as for Load and Commit.
+// save saves a view that no other goroutine uses, and returns the stored revision. If another request holds the lock,
+// save waits for it and releases it in the same write.
+func (m *Manager) save(
+	ctx context.Context, s *Session, public Request,
+) (saved *storedRevision, v rules.Verdict, err error) {
+	ctx, span := tracing.Start(ctx, "save session")
+	req := new(s.propose(Login{Request: public}))
+	defer func() {
+		err = m.rules().Lose(req, err)
+		m.NoteConflict(public.Response.Route, &v.Result, err)
+		span.Fail(err)
+		span.End()
+	}()
+	saved, v, err = m.trySave(ctx, req, s)
+	if !errors.Is(err, rules.ErrLocked) || s.lease != nil {
+		return saved, v, err
+	}
+	lease, err := m.awaitLock(ctx, req, LeaseOptions{Proof: s.Proof(), Passive: req.Passive})
+	if err != nil {
+		return nil, rules.Verdict{}, err
+	}
+	defer lease.Release(ctx) //nolint:errcheck // a no-op unless the save fails
+	req.Release = true
+	return m.trySave(ctx, req, lease.session)
+}
+
+// trySave runs the rules for a save, starting from the revision of the view from, and under its lease if it has one.
+func (m *Manager) trySave(
+	ctx context.Context, req *rules.Proposal, from *Session,
+) (saved *storedRevision, _ rules.Verdict, err error) {
+	req.Lock = rules.HeldLease{Token: req.Lease, Release: req.Release && req.Lease != 0}
+	if from.lease != nil {
+		if req.Lock, err = from.lease.beginSave(req.Release); err != nil {
+			return nil, rules.Verdict{}, err
+		}
+		defer func() { from.lease.endSave(req.Release && saved != nil, err) }() // even if Change panics
+	}
+	// A lease does not prove that a revision is current, because another node may have taken the lease over. But a
+	// request that has changed nothing has no write to lose, so it need not confirm the revision with a store read.
+	trusted := from.lease != nil && !from.view.HasChanges() && req.ID == ""
+	base := entryOf(from.view.Base)
+	read := func(level Level) (rules.Fetched, error) {
+		records, err := m.sessions.reread(ctx, base, level)
+		if err != nil {
+			return records, goneIfNotFound(err)
+		}
+		base = entryOf(records.Chain[0])
+		records.Current = records.Current || trusted
+		m.Locker().inspect(&records, req.Lock)
+		return records, nil
+	}
+	decide := func(records rules.Fetched) (rules.Plan, error) { return m.rules().Save(records, req) }
+	p, saved, err := m.sessions.run(ctx, read, decide)
+	if err == nil && p.Repeated {
+		return nil, rules.Verdict{}, record.ErrApplied
+	}
+	return saved, p.Verdict, err
+}
+
+// lose is like [rules.Rules.Lose], and also lists the conflict. cause must not be nil.
+func (m *Manager) lose(req *rules.Proposal, cause error) error {
+	err := m.rules().Lose(req, cause)
+	m.NoteConflict(req.Response.Route, nil, err)
+	return err
+}
+
+// awaitLock acquires the lock for a write that has found its session locked.
+func (m *Manager) awaitLock(ctx context.Context, req *rules.Proposal, opts LeaseOptions) (*Lease, error) {
+	if req.Snapshot != nil && req.Snapshot.VersionOnly {
+		// The holder is about to change the session. Ask for the snapshot now, or the request would have to wait twice.
+		return nil, rules.ErrOutdated
+	}
+	if req.BeforeWait != nil {
+		req.BeforeWait()
+	}
+	opts.Wait = req.Wait
+	opts.Lazy = true
+	opts.forWrite = true
+	return m.Locker().Acquire(ctx, req.View.ID, opts)
+}
+
+// Update loads a session and commits it with change as [rules.Request.Change]. If change fails on the latest revision,
+// Update returns that error. Other errors are as for Load and Commit.
 func (m *Manager) Update(
 	ctx context.Context, id string, load LoadOptions, req Request, change func(*Session) error,
 ) (*Session, error) {
@@ -58,18 +140,18 @@ func (m *Manager) Update(
 	// no budget would then count their memory.
 	load.Lazy = true
 	load.locked = req.Lease != 0
-	req.Change = rememberFailure(change)
+	req.Change = Change(rememberFailure(change))
 	s, err := m.loadInto(ctx, new(Session), id, load)
 	if err != nil {
-		return nil, m.lose(&request{Login: Login{Request: req}}, err)
+		return nil, m.lose(&rules.Proposal{Login: Login{Request: req}}, err)
 	}
-	req.Visited = load.use().isFirstReturn(s.base.Value) // the load's touch is only best effort
+	req.Visited = load.use().isFirstReturn(s.view.Base.Value) // the load's touch is only best effort
 	saved, v, err := m.save(ctx, s, req)
 	if err != nil {
 		return nil, fmt.Errorf("saving the session: %w", err)
 	}
-	s.rebase(saved)
-	s.lastSave = v.Result
+	s.view.Rebase(forRules(saved))
+	s.view.LastSave = v.Result
 	return s, nil
 }
 
@@ -79,90 +161,12 @@ func rememberFailure(change func(*Session) error) func(*Session) error {
 	var version proto.Version
 	var err error
 	return func(s *Session) error {
-		if err == nil || version != s.record.Version {
-			version = s.record.Version
+		if err == nil || version != s.view.Record.Version {
+			version = s.view.Record.Version
 			err = change(s)
 		}
 		return err
 	}
-}
-
-// save saves a view that no other goroutine uses, and returns the stored revision. If another request holds the lock,
-// save waits for it and releases it in the same write.
-func (m *Manager) save(ctx context.Context, s *Session, public Request) (saved *storedRevision, v verdict, err error) {
-	ctx, span := tracing.Start(ctx, "save session")
-	req := &request{Login: Login{Request: public}, view: s.state}
-	defer func() {
-		err = m.rules().lose(req, err)
-		m.NoteConflict(public.Response.Route, &v.Result, err)
-		span.Fail(err)
-		span.End()
-	}()
-	saved, v, err = m.trySave(ctx, req, s)
-	if !errors.Is(err, ErrLocked) || s.lease != nil {
-		return saved, v, err
-	}
-	lease, err := m.awaitLock(ctx, req, LeaseOptions{Proof: s.Proof(), Passive: req.Passive})
-	if err != nil {
-		return nil, verdict{}, err
-	}
-	defer lease.Release(ctx) //nolint:errcheck // a no-op unless the save fails
-	req.Release = true
-	return m.trySave(ctx, req, lease.session)
-}
-
-// lose is like rules.lose, and also lists the conflict. cause must not be nil.
-func (m *Manager) lose(req *request, cause error) error {
-	err := m.rules().lose(req, cause)
-	m.NoteConflict(req.Response.Route, nil, err)
-	return err
-}
-
-// awaitLock acquires the lock for a write that has found its session locked.
-func (m *Manager) awaitLock(ctx context.Context, req *request, opts LeaseOptions) (*Lease, error) {
-	if req.Snapshot != nil && req.Snapshot.VersionOnly {
-		// The holder is about to change the session. Ask for the snapshot now, or the request would have to wait twice.
-		return nil, ErrOutdated
-	}
-	if req.BeforeWait != nil {
-		req.BeforeWait()
-	}
-	opts.Wait = req.Wait
-	opts.Lazy = true
-	opts.forWrite = true
-	return m.Locker().Acquire(ctx, req.view.id, opts)
-}
-
-// trySave runs the rules for a save, starting from the revision of the view from, and under its lease if it has one.
-func (m *Manager) trySave(
-	ctx context.Context, req *request, from *Session,
-) (saved *storedRevision, _ verdict, err error) {
-	req.lock = heldLease{token: req.Lease, release: req.Release && req.Lease != 0}
-	if from.lease != nil {
-		if req.lock, err = from.lease.beginSave(req.Release); err != nil {
-			return nil, verdict{}, err
-		}
-		defer func() { from.lease.endSave(req.Release && saved != nil, err) }() // even if Change panics
-	}
-	// A lease does not prove that a revision is current, because another node may have taken the lease over. But a
-	// request that has changed nothing has no write to lose, so it need not confirm the revision with a store read.
-	trusted := from.lease != nil && !from.hasChanges() && req.ID == ""
-	base := from.base
-	read := func(level Level) (fetched, error) {
-		records, err := m.sessions.reread(ctx, base, level)
-		if err != nil {
-			return records, goneIfNotFound(err)
-		}
-		base = records.chain[0]
-		records.current = records.current || trusted
-		m.Locker().inspect(&records, req.lock)
-		return records, nil
-	}
-	p, saved, err := m.sessions.run(ctx, read, func(read fetched) (plan, error) { return m.rules().save(read, req) })
-	if err == nil && p.repeated {
-		return nil, verdict{}, record.ErrApplied
-	}
-	return saved, p.verdict, err
 }
 
 // Settle waits until no node can serve what this node's writes have replaced. It takes a round trip, or up to three
@@ -177,4 +181,9 @@ func (m *Manager) SettleSave(saved *Session) {
 		m.records.Publish(proto.Invalidate{Key: m.key(saved.ID()), Version: saved.Version()})
 	}
 	m.records.Propagate(true)
+}
+
+// ValidateDecoded applies [rules.Rules.ValidateDecoded] with the tenant's settings.
+func (m *Manager) ValidateDecoded(save rules.DecodedSave) (keys []string, _ rules.Result, err error) {
+	return m.rules().ValidateDecoded(save)
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
@@ -67,7 +68,7 @@ func TestCommitNoOpDetectsLostLease(t *testing.T) {
 			}
 			set("1")(lease.Session())
 			err = n.all[0].Commit(t.Context(), lease.Session(), Request{Release: sticky})
-			if !errors.Is(err, ErrLockLost) {
+			if !errors.Is(err, rules.ErrLockLost) {
 				t.Errorf("Commit() with sticky = %v: got %v, want ErrLockLost", sticky, err)
 			}
 		})
@@ -112,7 +113,7 @@ func TestCommitStaleNoOpFailsAfterDelete(t *testing.T) {
 			t.Fatal(err)
 		}
 		late.Set("x", Bytes([]byte("1")))
-		if err := n.all[1].Commit(t.Context(), late, Request{}); !errors.Is(err, ErrGone) {
+		if err := n.all[1].Commit(t.Context(), late, Request{}); !errors.Is(err, rules.ErrGone) {
 			t.Errorf("error %v, want ErrGone", err)
 		}
 	})
@@ -135,7 +136,7 @@ func TestCommitPreconditionIgnoresStaleEntry(t *testing.T) {
 
 // saveVersionOnly saves on node 1 like a client whose snapshot has the version of read.
 func saveVersionOnly(t *testing.T, n *nodes, read *Session) error {
-	req := Request{Snapshot: &Snapshot{Position: Position{Version: read.Version()}, VersionOnly: true}}
+	req := Request{Snapshot: &rules.Snapshot{Position: rules.Position{Version: read.Version()}, VersionOnly: true}}
 	_, err := n.all[1].Update(t.Context(), read.ID(), LoadOptions{Level: record.Local}, req, func(s *Session) error {
 		s.Set("y", Bytes([]byte("3")))
 		return nil
@@ -152,7 +153,7 @@ func TestCachedRevisionProvesOlderSnapshotOutdated(t *testing.T) {
 			t.Fatal(err)
 		}
 		n.store.Inject(fake.Get, fake.Fail(store.ErrUnavailable))
-		if err := saveVersionOnly(t, n, read); !errors.Is(err, ErrOutdated) {
+		if err := saveVersionOnly(t, n, read); !errors.Is(err, rules.ErrOutdated) {
 			t.Errorf("save = %v, want ErrOutdated without a store read", err)
 		}
 	})
@@ -168,14 +169,14 @@ func TestStaleEntryDoesNotOutdateNewerSnapshot(t *testing.T) {
 }
 
 func TestCommitStrictDetectsNoOpConflict(t *testing.T) {
-	onVirtualTime(t, func(o *Options) { o.Conflict = Strict }, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, func(o *Options) { o.Conflict = rules.Strict }, func(t *testing.T, n *nodes) {
 		id, current := behind(t, n, set("2"))
 		late, err := n.all[1].Load(t.Context(), id, LoadOptions{Level: record.Local})
 		if err != nil {
 			t.Fatal(err)
 		}
 		late.Set("x", Bytes([]byte("1")))
-		var conflict *ConflictError
+		var conflict *rules.ConflictError
 		if err := n.all[1].Commit(t.Context(), late, Request{}); !errors.As(err, &conflict) ||
 			conflict.Current != current.Version() {
 			t.Errorf("error %v, want a conflict at version %d", err, current.Version())
@@ -245,7 +246,7 @@ func TestCommitOutcomeUnknownAfterDelete(t *testing.T) {
 				})
 				s.Set("x", Bytes([]byte("1")))
 				if err := n.all[0].Commit(t.Context(), s, Request{}); !errors.Is(err, ErrOutcomeUnknown) ||
-					errors.Is(err, ErrGone) {
+					errors.Is(err, rules.ErrGone) {
 					t.Errorf("error %v, want ErrOutcomeUnknown and not ErrGone", err)
 				}
 				n.expectGone(1, s.ID())
@@ -282,7 +283,7 @@ func TestCommitOvertakenReturnsOwnVersion(t *testing.T) {
 
 		current := n.load(1, s.ID())
 		s.Set("y", Bytes([]byte("1")))
-		var conflict *ConflictError
+		var conflict *rules.ConflictError
 		if err := n.all[0].Commit(t.Context(), s, Request{IfMatch: s.Version()}); !errors.As(err, &conflict) ||
 			conflict.Current != current.Version() {
 			t.Errorf("conditional Commit() = %v, want a conflict at version %d", err, current.Version())
@@ -332,17 +333,18 @@ func TestDeleteIfMatch(t *testing.T) {
 		if err := n.all[0].Commit(t.Context(), first, Request{}); err != nil {
 			t.Fatal(err)
 		}
-		var conflict *ConflictError
-		opts := DeleteOptions{IfMatch: old}
+		var conflict *rules.ConflictError
+		opts := rules.DeleteOptions{IfMatch: old}
 		if _, err := n.all[1].DeleteWith(t.Context(), first.ID(), opts); !errors.As(err, &conflict) ||
 			conflict.Current != first.Version() {
 			t.Errorf("deleting with an old version: error %v, want a conflict at the current one", err)
 		}
-		if _, err := n.all[1].DeleteWith(t.Context(), first.ID(), DeleteOptions{IfMatch: first.Version()}); err != nil {
+		_, err := n.all[1].DeleteWith(t.Context(), first.ID(), rules.DeleteOptions{IfMatch: first.Version()})
+		if err != nil {
 			t.Errorf("DeleteWith() with the current version = %v, want nil", err)
 		}
-		_, err := n.all[1].DeleteWith(t.Context(), first.ID(), DeleteOptions{IfMatch: first.Version()})
-		if !errors.Is(err, ErrNotFound) {
+		_, err = n.all[1].DeleteWith(t.Context(), first.ID(), rules.DeleteOptions{IfMatch: first.Version()})
+		if !errors.Is(err, rules.ErrNotFound) {
 			t.Errorf("deleting again: error %v, want ErrNotFound", err)
 		}
 	})
@@ -386,7 +388,7 @@ func TestDeleteRetriesLostReplies(t *testing.T) {
 			t.Errorf("Delete() = %v, want nil", err)
 		}
 		n.loseDeletes(1, nil)
-		opts := DeleteOptions{IfMatch: second.Version()}
+		opts := rules.DeleteOptions{IfMatch: second.Version()}
 		if _, err := n.all[0].DeleteWith(t.Context(), second.ID(), opts); err != nil {
 			t.Errorf("DeleteWith() = %v, want nil", err)
 		}
@@ -409,7 +411,7 @@ func TestDeleteReportsUnknownOutcome(t *testing.T) {
 		}
 		n.loseDeletes(1, down)
 		n.store.Inject(fake.Get, nil)
-		opts := DeleteOptions{IfMatch: second.Version()}
+		opts := rules.DeleteOptions{IfMatch: second.Version()}
 		if _, err := n.all[0].DeleteWith(t.Context(), second.ID(), opts); err != nil {
 			t.Errorf("DeleteWith() = %v, want nil since the record is gone", err)
 		}

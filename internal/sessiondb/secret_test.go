@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"klatch/internal/sessiondb/rules"
 	"klatch/proto"
 )
 
@@ -14,8 +15,8 @@ func TestSecretPrintsMasked(t *testing.T) {
 	n := newNodes(t, nil)
 	defer n.close()
 	s := n.create(0, nil)
-	shown := []string{fmt.Errorf("loading %v: %w", s, ErrGone).Error()}
-	for _, v := range []any{s, s.secret, s.Token(), Draft{Secret: s.secret}} {
+	shown := []string{fmt.Errorf("loading %v: %w", s, rules.ErrGone).Error()}
+	for _, v := range []any{s, s.view.Secret, s.Token(), Draft{Secret: s.view.Secret}} {
 		for _, verb := range []string{"%v", "%+v", "%#v", "%s", "%q", "%x"} {
 			shown = append(shown, fmt.Sprintf(verb, v))
 		}
@@ -26,7 +27,8 @@ func TestSecretPrintsMasked(t *testing.T) {
 		shown = append(shown, string(text))
 	}
 	for _, text := range shown {
-		if strings.Contains(text, string(s.secret)) || strings.Contains(text, fmt.Sprintf("%x", string(s.secret))) {
+		secret := string(s.view.Secret)
+		if strings.Contains(text, secret) || strings.Contains(text, fmt.Sprintf("%x", secret)) {
 			t.Errorf("%s shows the secret", text)
 		}
 	}
@@ -39,13 +41,14 @@ func TestRotateRequiresSecret(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := n.all[1].Rotate(t.Context(), s, Login{}); !errors.Is(err, ErrInvalid) || s.Token().Secret != "" {
+		_, err = n.all[1].Rotate(t.Context(), s, Login{})
+		if !errors.Is(err, rules.ErrInvalid) || s.Token().Secret != "" {
 			t.Errorf("error %v, want ErrInvalid, and no secret", err)
 		}
 		if s.Authenticate(Secret(made.ID())) || s.Token().Secret != "" {
 			t.Error("Authenticate() accepted the ID as the secret")
 		}
-		if !s.Authenticate(made.secret) {
+		if !s.Authenticate(made.view.Secret) {
 			t.Fatal("Authenticate() rejected the secret")
 		}
 		n.rotate(1, s)

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit/serialtest"
 )
 
@@ -13,7 +14,7 @@ var serialRuns = flag.Uint64("serial.runs", 250, "the number of generated histor
 
 // serialKind is a way in which requests use the rules.
 type serialKind struct {
-	conflict  Conflict
+	conflict  rules.Conflict
 	hidden    bool // like gorilla/sessions
 	logsIn    bool // a rotation is an unnamed login, which also succeeds from an alias
 	remote    bool // like a client of the HTTP API, whose snapshot advances only by its own writes
@@ -25,7 +26,7 @@ type serialKind struct {
 
 func TestOverlappingRequestsStoreOnlySerialStates(t *testing.T) {
 	for name, kind := range map[string]serialKind{
-		"views": {}, "strict": {conflict: Strict}, "hidden reads": {hidden: true}, "logins": {logsIn: true},
+		"views": {}, "strict": {conflict: rules.Strict}, "hidden reads": {hidden: true}, "logins": {logsIn: true},
 		"remote": {remote: true}, "remote logins": {remote: true, logsIn: true},
 		"remote with hidden reads": {remote: true, hidden: true, logsIn: true},
 		"locked forms":             {locked: true}, "remote locked forms": {remote: true, locked: true},
@@ -78,7 +79,7 @@ func (kind serialKind) run(t *testing.T) (total serialtest.Result, violations []
 			if err != nil {
 				t.Fatal(err)
 			}
-			browser := &serialBrowser{nodes: n, serialKind: kind, secrets: []Secret{s.secret}}
+			browser := &serialBrowser{nodes: n, serialKind: kind, secrets: []Secret{s.view.Secret}}
 			result, err := history.Run(browser)
 			if errors.Is(err, serialtest.ErrUnreachable) || errors.Is(err, serialtest.ErrUndone) {
 				violations = append(violations, err)
@@ -152,8 +153,9 @@ type serialRequest struct {
 	node     *Manager
 	view     *Session
 	lease    *Lease // nil unless the request is locked
-	response Response
-	position Position // of a remote request
+	response rules.Response
+	position rules.Position   // of a remote request
+	unsaved  []func(*Session) // the changes that a remote request has yet to send
 }
 
 func (r *serialRequest) Get(name string) string {
@@ -169,11 +171,25 @@ func (r *serialRequest) Values() serialtest.State {
 	return state
 }
 
-func (r *serialRequest) Names() []string        { return r.view.ReadKeys() }
-func (r *serialRequest) Set(name, value string) { r.view.Set(name, JSON([]byte(value))) }
-func (r *serialRequest) Delete(name string)     { r.view.Delete(name) }
-func (r *serialRequest) Clear()                 { r.view.Replace(nil) }
-func (r *serialRequest) Save() bool             { return r.save(Response{}) }
+func (r *serialRequest) Names() []string    { return r.view.ReadKeys() }
+func (r *serialRequest) Delete(name string) { r.change(func(s *Session) { s.Delete(name) }) }
+func (r *serialRequest) Save() bool         { return r.save(rules.Response{}) }
+
+func (r *serialRequest) Set(name, value string) {
+	r.change(func(s *Session) { s.Set(name, JSON([]byte(value))) })
+}
+
+func (r *serialRequest) Clear() {
+	for _, name := range r.view.Keys() {
+		r.Delete(name)
+	}
+	r.change(func(s *Session) { s.Replace(nil) })
+}
+
+func (r *serialRequest) change(change func(*Session)) {
+	change(r.view)
+	r.unsaved = append(r.unsaved, change)
+}
 
 func (r *serialRequest) End() {
 	r.save(r.response)
@@ -182,7 +198,7 @@ func (r *serialRequest) End() {
 	}
 }
 
-func (r *serialRequest) save(response Response) bool {
+func (r *serialRequest) save(response rules.Response) bool {
 	return r.write(func(s *Session, req Request) error {
 		req.Response = response
 		return r.node.Commit(r.t.Context(), s, req)
@@ -195,7 +211,7 @@ func (r *serialRequest) Rotate() bool {
 		return err
 	})
 	if rotated {
-		r.secrets = append([]Secret{r.view.secret}, r.secrets...)
+		r.secrets = append([]Secret{r.view.view.Secret}, r.secrets...)
 	}
 	return rotated
 }
@@ -208,10 +224,10 @@ func (r *serialRequest) write(call func(*Session, Request) error) bool {
 	} else {
 		err = call(r.view, Request{})
 	}
-	if err != nil && !errors.Is(err, ErrConflict) && !errors.Is(err, ErrGone) {
+	if err != nil && !errors.Is(err, rules.ErrConflict) && !errors.Is(err, rules.ErrGone) {
 		r.t.Fatal(err)
 	}
-	if err != nil && !ResponseStands(err) {
+	if err != nil && !rules.ResponseStands(err) {
 		r.refusals++
 	}
 	return err == nil
@@ -219,39 +235,37 @@ func (r *serialRequest) write(call func(*Session, Request) error) bool {
 
 // writeRemotely follows the client specification. The view only stands in for the client's memory.
 func (r *serialRequest) writeRemotely(call func(*Session, Request) error) error {
-	req := Request{Change: func(latest *Session) error {
-		if r.view.cleared {
-			latest.Replace(nil)
-		}
-		for name, made := range r.view.changes {
-			latest.change(name, made)
+	req := Request{Change: Change(func(latest *Session) error {
+		for _, change := range r.unsaved {
+			change(latest)
 		}
 		return nil
-	}}
+	})}
 	if !r.unchecked {
-		req.Snapshot = &Snapshot{Position: r.position, VersionOnly: true, Waited: r.unmarked}
+		req.Snapshot = &rules.Snapshot{Position: r.position, VersionOnly: true, Waited: r.unmarked}
 	}
 	onNode := r.view.fork()
 	err := call(onNode, req)
-	if errors.Is(err, ErrOutdated) {
+	if errors.Is(err, rules.ErrOutdated) {
 		req.Snapshot.VersionOnly = false
-		req.Snapshot.Attributes = r.view.record.Attributes
-		req.Snapshot.Reads = r.view.reads
+		req.Snapshot.Attributes = r.view.view.Record.Attributes
+		req.Snapshot.Reads = r.view.view.Reads
 		err = call(onNode, req)
 	}
 	if err != nil {
 		return err
 	}
 	r.position = onNode.LastSave().Next
-	if onNode.LastSave().Outcome != Dropped {
-		onNode.record = onNode.record.Clone()
-		onNode.record.Attributes = r.view.Attributes()
+	if onNode.LastSave().Outcome != rules.Dropped {
+		onNode.view.Record = onNode.view.Record.Clone()
+		onNode.view.Record.Attributes = r.view.Attributes()
 		r.view = onNode
+		r.unsaved = nil
 	}
 	return nil
 }
 
-func respond(method string, status int) (r Response) {
+func respond(method string, status int) (r rules.Response) {
 	r.Method = method
 	r.Status = status
 	return r

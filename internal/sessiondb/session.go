@@ -2,20 +2,27 @@ package sessiondb
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
 	"io"
 	"iter"
-	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"klatch/internal/sessiondb/rules"
 	"klatch/proto"
 )
 
 // Value is an attribute value: its bytes, and whether they are JSON.
 type Value = proto.Attribute
+
+// Nearly every caller of a Manager names one of these types. They are documented in package rules.
+type (
+	Secret  = rules.Secret
+	Draft   = rules.Draft
+	Request = rules.Request
+	Login   = rules.Login
+)
 
 // Bytes returns an opaque value holding p.
 func Bytes(p []byte) Value { return Value{Kind: proto.Opaque, Data: p} }
@@ -34,42 +41,12 @@ type Session struct {
 	remember bool
 	// firstReads backs reads.Names, so that most requests allocate nothing for their reads.
 	firstReads [4]string
-	state
-}
-
-// state is the part of a view that a save works on; see [Session.fork].
-type state struct {
-	id     string
-	secret Secret // empty if the session was loaded by ID
-	access access
-	origin origin
-	hidden bool            // see Hide
-	record *proto.Session  // the visible revision; shared and immutable
-	base   *storedRevision // the stored revision; nil if never saved
-	draft  *Draft          // nil once it is saved
-	lease  *Lease          // the request's lease, or nil
-	edit
-
-	reads    Reads // only grows until the request takes the lock, so forks can share it
-	lastSave Result
-}
-
-// timeouts holds the unsaved arguments of SetTimeouts and SetListener. Zero leaves the stored value unchanged.
-type timeouts struct {
-	idle, absolute time.Duration
-	listener       string
+	lease      *Lease // the request's lease, or nil
+	view       rules.View
 }
 
 func view(entry *storedRevision) *Session {
-	return &Session{state: state{id: entry.Value.key.ID, access: maySave, record: entry.Value.Session, base: entry}}
-}
-
-// rebase makes the view show a revision that includes its changes.
-func (s *state) rebase(saved *storedRevision) {
-	s.base = saved
-	s.record = saved.Value.Session
-	s.hidden = false
-	s.edit = edit{}
+	return &Session{view: rules.NewView(forRules(entry))}
 }
 
 // Hide empties the view of a session that has ended, or that the request must not see. The view stands in for the
@@ -77,51 +54,50 @@ func (s *state) rebase(saved *storedRevision) {
 func (s *Session) Hide() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.hidden = true
-	s.record = &proto.Session{Nonce: s.record.Nonce, End: &proto.End{}}
+	s.view.Hide()
 }
 
 // Hidden reports whether the view is that of a session that has ended.
 func (s *Session) Hidden() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.hidden
+	return s.view.Hidden
 }
 
-// Late reports whether the request began after its ID had ended; see rules_late.go.
+// Late reports whether the request began after its ID had ended; see rules/late.go.
 func (s *Session) Late() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.isLate()
+	return s.view.IsLate()
 }
-
-func (s *state) isLate() bool { return s.hidden && s.access == mayRead }
 
 // fork returns a clone of the view to save, so that other goroutines can keep using s in the meantime.
 func (s *Session) fork() *Session {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	forked := &Session{state: s.state}
-	forked.changes = maps.Clone(s.changes)
-	return forked
+	return &Session{view: s.view.Fork(), lease: s.lease}
 }
 
 // join updates s with the result of saving fork. before is the state of fork when the save started. Changes made to s
 // during the save are kept and remain unsaved.
-func (s *Session) join(fork *Session, before state) {
+func (s *Session) join(fork *Session, before rules.View) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	meanwhile := s.changes.beyond(before.changes)
-	timeouts, reads := s.timeouts, s.reads
-	cleared := s.cleared && !before.cleared
-	s.state = fork.state
-	s.cleared = s.cleared || cleared
-	s.reads = reads
-	for name, made := range meanwhile {
-		s.addChange(name, made)
-	}
-	if timeouts != before.timeouts {
-		s.timeouts = timeouts
+	s.view.Join(&fork.view, &before)
+	s.lease = fork.lease
+}
+
+// propose returns what the rules need to know about a request with this view, which no other goroutine may use.
+func (s *Session) propose(login Login) rules.Proposal {
+	return rules.Proposal{Login: login, View: s.view, Leased: s.lease != nil}
+}
+
+// Change returns the [rules.Request.Change] that calls change with the latest state of the session.
+func Change(change func(*Session) error) func(rules.View) (rules.View, error) {
+	return func(latest rules.View) (rules.View, error) {
+		attempt := &Session{view: latest}
+		err := change(attempt)
+		return attempt.fork().view, err // change may retain the session
 	}
 }
 
@@ -144,25 +120,25 @@ func (s *Session) Pending() bool {
 // needsSave reports whether the view has anything to save. New, empty sessions are not saved, or bots would fill the
 // store with them.
 func (s *Session) needsSave() bool {
-	if s.base == nil {
-		return s.record.User != "" || s.count() > 0
+	if s.view.IsNew() {
+		return s.view.Record.User != "" || s.view.Len() > 0
 	}
-	return s.hasChanges()
+	return s.view.HasChanges()
 }
 
 // Discard drops the unsaved changes. It returns false if the session was never saved.
 func (s *Session) Discard() (stored bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.edit = edit{}
-	return s.base != nil
+	s.view.Discard()
+	return !s.view.IsNew()
 }
 
 // stored returns the revision that the view is based on, or nil if the session was never saved.
 func (s *Session) stored() *storedRevision {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.base
+	return entryOf(s.view.Base)
 }
 
 // DropLease detaches a released lease from the view.
@@ -187,7 +163,7 @@ func (s *Session) modify(change func()) {
 func (s *Session) ID() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.id
+	return s.view.ID
 }
 
 // Format prints the ID for every verb, to keep the secret out of logs.
@@ -199,10 +175,10 @@ func (s *Session) Authenticate(presented Secret) bool {
 	id := presented.ID()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if id != s.id {
+	if id != s.view.ID {
 		return false
 	}
-	s.secret = presented
+	s.view.Secret = presented
 	return true
 }
 
@@ -220,36 +196,33 @@ func (s *Session) LoggedIn() time.Time { return s.baseRecord().LoggedIn() }
 func (s *Session) LastAccess() time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.base == nil {
-		return s.record.LastAccess
+	if s.view.IsNew() {
+		return s.view.Record.LastAccess
 	}
-	return time.UnixMilli(s.base.Value.touched.Load())
+	return s.view.Base.Value.LastTouch()
 }
 
 // Idle returns the idle timeout; zero means never.
 func (s *Session) Idle() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return effectiveTimeout(s.record.Idle, s.timeouts.idle)
+	return s.view.Idle()
 }
 
 // Absolute returns the absolute timeout, counted from LoggedIn; zero means never.
 func (s *Session) Absolute() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return effectiveTimeout(s.record.Absolute, s.timeouts.absolute)
+	return s.view.Absolute()
 }
 
 // SetTimeouts changes the idle and absolute timeouts. Zero leaves a timeout unchanged and Never disables it. Any other
 // value must be between one second and 100 years, or SetTimeouts returns ErrInvalid.
 func (s *Session) SetTimeouts(idle, absolute time.Duration) error {
-	if err := checkTimeouts(idle, absolute); err != nil {
+	if err := rules.CheckTimeouts(idle, absolute); err != nil {
 		return err
 	}
-	s.modify(func() {
-		s.timeouts.idle = cmp.Or(idle, s.timeouts.idle)
-		s.timeouts.absolute = cmp.Or(absolute, s.timeouts.absolute)
-	})
+	s.modify(func() { s.view.SetTimeouts(idle, absolute) })
 	return nil
 }
 
@@ -270,12 +243,12 @@ func (s *Session) Route() string { return s.baseRecord().Route }
 func (s *Session) Token() Token {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	newest := s.record
+	newest := s.view.Record
 	// If the view has kept its snapshot, base is newer, and the cookie must carry the newer version.
-	if s.base != nil && s.base.Value.Changed > newest.Changed && !s.hidden {
-		newest = s.base.Value.Session
+	if !s.view.IsNew() && s.view.Base.Value.Changed > newest.Changed && !s.view.Hidden {
+		newest = s.view.Base.Value.Session
 	}
-	return Token{Secret: s.secret, Version: newest.Changed, Route: newest.Route, Remember: s.remember}
+	return Token{Secret: s.view.Secret, Version: newest.Changed, Route: newest.Route, Remember: s.remember}
 }
 
 // Remember sets whether the cookie persists across browser restarts, and reports whether the setting changed.
@@ -291,7 +264,7 @@ func (s *Session) Remember(yes bool) (changed bool) {
 func (s *Session) baseRecord() *proto.Session {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.record
+	return s.view.Record
 }
 
 // Get returns the named attribute and whether it exists. The caller may modify the returned Data.
@@ -304,15 +277,7 @@ func (s *Session) Get(name string) (Value, bool) {
 func (s *Session) Peek(name string) (Value, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.peek(name)
-}
-
-func (s *state) peek(name string) (Value, bool) {
-	v, ok := s.record.Attributes.Get(name)
-	if made, changed := s.changes[name]; changed {
-		return made.apply(v)
-	}
-	return v, ok
+	return s.view.Peek(name)
 }
 
 // clone returns a deep copy of v, whose bytes may be shared with other requests.
@@ -324,77 +289,37 @@ func clone(v Value) Value {
 // Set sets an attribute. It copies v.Data.
 func (s *Session) Set(name string, v Value) {
 	v = clone(v)
-	s.change(name, change{value: &v})
+	s.modify(func() { s.view.Set(name, v) })
 }
 
 // Delete removes an attribute, if there is one.
-func (s *Session) Delete(name string) { s.change(name, change{kind: deleteValue}) }
+func (s *Session) Delete(name string) { s.modify(func() { s.view.Delete(name) }) }
 
 // Add adds n to an integer attribute. The commit applies the delta to the latest value, so concurrent additions do
 // not conflict, even under [Strict]. A missing or non-integer attribute counts as 0.
-func (s *Session) Add(name string, n int64) { s.change(name, change{kind: addNumber, sum: n}) }
+func (s *Session) Add(name string, n int64) { s.modify(func() { s.view.Add(name, n) }) }
 
 // Append appends item, which must be valid JSON, to a JSON array attribute. The commit appends to the latest value, so
 // concurrent appends do not conflict, even under [Strict]. A missing or non-array attribute counts as empty.
 func (s *Session) Append(name string, item []byte) {
-	s.change(name, change{kind: appendItems, items: [][]byte{bytes.Clone(item)}})
+	s.modify(func() { s.view.Append(name, bytes.Clone(item)) })
 }
-
-// change records a change to one attribute.
-func (s *Session) change(name string, made change) { s.modify(func() { s.addChange(name, made) }) }
 
 // Replace sets the given attributes and removes all others.
 func (s *Session) Replace(attributes map[string]Value) {
 	s.modify(func() {
-		s.cleared = true
-		for name := range s.record.Attributes.Sizes() {
-			s.addChange(name, change{kind: deleteValue})
-		}
-		for name := range s.changes {
-			s.addChange(name, change{kind: deleteValue})
-		}
+		s.view.Clear()
 		for name, v := range attributes {
-			v = clone(v)
-			s.addChange(name, change{value: &v})
+			s.view.Set(name, clone(v))
 		}
 	})
-}
-
-func (s *Session) addChange(name string, made change) {
-	if s.changes == nil {
-		s.changes = changes{}
-	}
-	if _, changed := s.changes[name]; s.cleared && !changed {
-		s.changes[name] = change{kind: deleteValue} // so that a delta starts from nothing, whatever is stored by then
-	}
-	if first := s.changes[name]; first.kind == appendItems && made.kind == appendItems {
-		// Appending in place keeps a loop of appends linear. Forks share the array, but only read their prefix of it.
-		first.items = append(first.items, made.items...)
-		s.changes[name] = first
-		return
-	}
-	s.changes.add(changes{name: made})
 }
 
 // Len returns the number of attributes.
 func (s *Session) Len() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.count()
-}
-
-func (s *Session) count() int {
-	n := s.record.Attributes.Len()
-	for name, made := range s.changes {
-		had := s.record.Attributes.Has(name)
-		switch {
-		case made.kind != deleteValue && !had:
-			n++
-		case made.kind == deleteValue && had:
-			n--
-		}
-	}
-	return n
+	return s.view.Len()
 }
 
 // All iterates over a snapshot of the attributes, sorted by name. The caller may modify each value's Data.
@@ -413,33 +338,11 @@ func (s *Session) All() iter.Seq2[string, Value] {
 func (s *Session) Attributes() proto.Attributes {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.changes.over(s.record.Attributes)
+	return s.view.Attributes()
 }
 
 // SavedBytes returns the size of the attributes before compression, without the unsaved changes.
 func (s *Session) SavedBytes() int { return s.baseRecord().Attributes.ExpandedSize() }
-
-// applyTo sets the record's timeouts and reports whether they changed.
-func (t timeouts) applyTo(record *proto.Session) bool {
-	idle := effectiveTimeout(record.Idle, t.idle)
-	absolute := effectiveTimeout(record.Absolute, t.absolute)
-	listener := cmp.Or(t.listener, record.Listener)
-	if idle == record.Idle && absolute == record.Absolute && listener == record.Listener {
-		return false
-	}
-	record.Idle, record.Absolute = idle, absolute
-	record.Listener = listener
-	return true
-}
-
-// effectiveTimeout returns the timeout that results from applying the SetTimeouts argument requested to the stored
-// value recorded. A zero result means never.
-func effectiveTimeout(recorded, requested time.Duration) time.Duration {
-	if requested == 0 {
-		return recorded
-	}
-	return max(requested, 0)
-}
 
 // Keys returns the names of all attributes, sorted.
 func (s *Session) Keys() []string {
@@ -449,4 +352,62 @@ func (s *Session) Keys() []string {
 		names = append(names, name)
 	}
 	return names
+}
+
+// LastSave returns the result of the view's last successful save.
+func (s *Session) LastSave() rules.Result {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.view.LastSave
+}
+
+// Read is like Peek for the application, whose later writes may depend on the value. If another request changes the
+// attribute, those writes are no longer merged.
+func (s *Session) Read(name string) (Value, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.view.Reads.Names == nil {
+		s.view.Reads.Names = s.firstReads[:0]
+	}
+	s.view.NoteRead(name)
+	return s.view.Peek(name)
+}
+
+// ReadKeys is to Keys what Read is to Peek.
+func (s *Session) ReadKeys() []string {
+	s.mu.Lock()
+	s.view.NoteListed()
+	s.mu.Unlock()
+	return s.Keys()
+}
+
+// ReadUser is to User what Read is to Peek.
+func (s *Session) ReadUser() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.view.Reads.User = true
+	return s.view.Record.User
+}
+
+// HasReadAttributes reports whether the application has read or listed attributes since the view was loaded or locked.
+func (s *Session) HasReadAttributes() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.view.Reads.Names) > 0 || s.view.Reads.Listed
+}
+
+// HideReads declares that the application's reads cannot be observed; see [Reads].
+func (s *Session) HideReads(toJSON func(Value) Value) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.view.Reads.Unknown = true
+	s.view.Reads.ToJSON = toJSON
+}
+
+// Proof returns the value to pass as [LoadOptions.Proof] in later calls for the same request. Those calls then have
+// this view's access, and their login is refused if it would undo a logout. A proof cannot be derived from the cookie.
+func (s *Session) Proof() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.view.Proof()
 }

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/goleak"
 
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
@@ -170,7 +171,7 @@ func (n *nodes) expectGone(node int, id string) {
 	n.t.Helper()
 	for _, level := range []record.Level{record.Local, record.Session, record.Latest} {
 		_, err := n.all[node].Load(n.t.Context(), id, LoadOptions{Level: level, Passive: true})
-		if !errors.Is(err, ErrNotFound) {
+		if !errors.Is(err, rules.ErrNotFound) {
 			n.t.Errorf("loading at level %s on node %d: %v, want ErrNotFound", level, node, err)
 		}
 	}
@@ -226,7 +227,7 @@ func TestCommitLastWriteWins(t *testing.T) {
 }
 
 func TestCommitStrictRejectsConflict(t *testing.T) {
-	onVirtualTime(t, func(o *Options) { o.Conflict = Strict }, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, func(o *Options) { o.Conflict = rules.Strict }, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
 		a, b := n.load(0, id), n.load(1, id)
 		a.Set("x", Bytes([]byte("a")))
@@ -236,7 +237,7 @@ func TestCommitStrictRejectsConflict(t *testing.T) {
 			t.Fatal(err)
 		}
 		err := n.all[1].Commit(t.Context(), b, Request{})
-		var conflict *ConflictError
+		var conflict *rules.ConflictError
 		if !errors.As(err, &conflict) || conflict.Current != a.Version() || conflict.Attribute != "x" {
 			t.Fatalf("error %v, want a conflict on x at version %d", err, a.Version())
 		}
@@ -255,7 +256,7 @@ func TestCommitIfMatch(t *testing.T) {
 			t.Fatal(err)
 		}
 		err := n.all[1].Commit(t.Context(), b, condition)
-		var conflict *ConflictError
+		var conflict *rules.ConflictError
 		if !errors.As(err, &conflict) || !conflict.Precondition || conflict.Current != a.Version() {
 			t.Fatalf("error %v, want a failed precondition at version %d", err, a.Version())
 		}
@@ -286,7 +287,7 @@ func TestCommitDoesNotResurrectSession(t *testing.T) {
 			t.Fatal(err)
 		}
 		slow.Set("x", Bytes([]byte("1")))
-		if err := n.all[0].Commit(t.Context(), slow, Request{}); !errors.Is(err, ErrGone) {
+		if err := n.all[0].Commit(t.Context(), slow, Request{}); !errors.Is(err, rules.ErrGone) {
 			t.Errorf("late Commit() = %v, want ErrGone", err)
 		}
 		for node := range n.all {
@@ -419,7 +420,7 @@ func TestCommitTooLargeKeepsOldContent(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.MaxBytes = 2000 }, func(t *testing.T, n *nodes) {
 		s := n.create(0, map[string]string{"x": "0"})
 		s.Set("big", Bytes([]byte(strings.Repeat("b", 2000))))
-		if err := n.all[0].Commit(t.Context(), s, Request{}); !errors.Is(err, ErrTooLarge) {
+		if err := n.all[0].Commit(t.Context(), s, Request{}); !errors.Is(err, rules.ErrTooLarge) {
 			t.Errorf("error %v, want ErrTooLarge", err)
 		}
 		n.expectContent(n.load(1, s.ID()), map[string]string{"x": "0"})
@@ -434,7 +435,7 @@ func TestLoadIsolatesCorruptRecord(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := n.all[1].Load(t.Context(), corrupt.ID(), LoadOptions{}); !errors.Is(err, ErrCorrupt) {
+		if _, err := n.all[1].Load(t.Context(), corrupt.ID(), LoadOptions{}); !errors.Is(err, rules.ErrCorrupt) {
 			t.Errorf("Load() of the corrupt session = %v, want ErrCorrupt", err)
 		}
 		n.expectContent(n.load(1, sound.ID()), map[string]string{"x": "0"})
@@ -452,7 +453,7 @@ func TestManagerRejectsInvalidInput(t *testing.T) {
 			"name too long":               {Attributes: map[string]Value{strings.Repeat("n", 300): {}}},
 			"user too long":               {User: strings.Repeat("p", 300)},
 		} {
-			if _, err := n.all[0].Create(t.Context(), draft); !errors.Is(err, ErrInvalid) {
+			if _, err := n.all[0].Create(t.Context(), draft); !errors.Is(err, rules.ErrInvalid) {
 				t.Errorf("%s: Create() = %v, want ErrInvalid", name, err)
 			}
 		}

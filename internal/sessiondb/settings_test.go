@@ -4,6 +4,8 @@ import (
 	"errors"
 	"testing"
 	"time"
+
+	"klatch/internal/sessiondb/rules"
 )
 
 // TestTenantIsolation tries to access one tenant's session as another tenant, on nodes with and without it in their
@@ -27,13 +29,13 @@ func TestTenantIsolation(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, m := range append(others, n.all...) {
-			if _, err := m.Load(t.Context(), s.ID(), LoadOptions{}); !errors.Is(err, ErrNotFound) {
+			if _, err := m.Load(t.Context(), s.ID(), LoadOptions{}); !errors.Is(err, rules.ErrNotFound) {
 				t.Errorf("tenant %s: Load() = %v, want ErrNotFound", m.tenant, err)
 			}
 			if _, err := m.Delete(t.Context(), s.ID()); err != nil {
 				t.Errorf("tenant %s: Delete() = %v, want nil", m.tenant, err)
 			}
-			if err := m.Locker().Release(t.Context(), s.ID(), lease.token); !errors.Is(err, ErrNotFound) {
+			if err := m.Locker().Release(t.Context(), s.ID(), lease.token); !errors.Is(err, rules.ErrNotFound) {
 				t.Errorf("tenant %s: Release() = %v, want ErrNotFound", m.tenant, err)
 			}
 			if devices, err := m.Users().Devices(t.Context(), "ann"); err != nil || len(devices) != 0 {
@@ -90,7 +92,7 @@ func TestIndependentMatchesNamesPrefixesAndDefaults(t *testing.T) {
 		{[]string{"hint.*", "default"}, "flash", true},
 	} {
 		patterns, err := parseIndependent(c.patterns)
-		if got := (&Settings{Independent: patterns}).isIndependent(c.name); err != nil || got != c.want {
+		if got := (&rules.Settings{Independent: patterns}).IsIndependent(c.name); err != nil || got != c.want {
 			t.Errorf("%+v: got %t and the error %v", c, got, err)
 		}
 	}

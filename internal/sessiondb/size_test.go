@@ -9,11 +9,15 @@ import (
 	"time"
 
 	"klatch/internal/budget"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit/payload"
 	"klatch/proto"
 )
 
-const smallLimit = 16 << 10
+const (
+	smallLimit    = 16 << 10
+	smallHeadroom = 2 << 10 // by how much a login may exceed it
+)
 
 func limitSize(o *Options) { o.MaxBytes = smallLimit }
 
@@ -42,7 +46,7 @@ func (n *nodes) fill(id string) {
 	for step := smallLimit; step > 0; step /= 2 {
 		if err := n.trySet(0, id, "filler", Bytes(make([]byte, size+step))); err == nil {
 			size += step
-		} else if !errors.Is(err, ErrTooLarge) {
+		} else if !errors.Is(err, rules.ErrTooLarge) {
 			n.t.Fatal(err)
 		}
 	}
@@ -73,7 +77,7 @@ func TestFullSessionCanLogInShrinkAndLogOut(t *testing.T) {
 					m.settings.MaxBytes = limit
 					err := n.trySet(1, id, "n", digits(1))
 					want := fmt.Sprintf(`"view" (%d bytes), "filler" (`, len(view.Data))
-					if !errors.Is(err, ErrTooLarge) || !strings.Contains(err.Error(), want) ||
+					if !errors.Is(err, rules.ErrTooLarge) || !strings.Contains(err.Error(), want) ||
 						strings.Contains(err.Error(), string(view.Data[:8])) {
 						t.Fatalf("growing: %v, want ErrTooLarge with %s and without values", err, want)
 					}
@@ -100,7 +104,7 @@ func TestShrinkingMayCompressWorseOnlyWithinHeadroom(t *testing.T) {
 	onVirtualTime(t, limitSize, func(t *testing.T, n *nodes) {
 		id := n.createWith(digits(20_000))
 		n.fill(id)
-		if err := n.trySet(0, id, "view", JSON(payload.Random(1, 19_000))); !errors.Is(err, ErrTooLarge) {
+		if err := n.trySet(0, id, "view", JSON(payload.Random(1, 19_000))); !errors.Is(err, rules.ErrTooLarge) {
 			t.Errorf("doubling the stored size: %v, want ErrTooLarge", err)
 		}
 		n.succeed(nil, n.trySet(0, id, "view", JSON(payload.Random(1, 1000))))
@@ -113,11 +117,11 @@ func TestRepeatedLoginsStayWithinHeadroom(t *testing.T) {
 		n.fill(id)
 		s := n.load(0, id)
 		var err error
-		for i := 0; i <= headroom(smallLimit)/300 && err == nil; i++ {
+		for i := 0; i <= smallHeadroom/300 && err == nil; i++ {
 			s.Set(fmt.Sprint(i), digits(300))
 			_, err = n.all[0].Rotate(t.Context(), s, Login{User: "ann"})
 		}
-		if !errors.Is(err, ErrTooLarge) {
+		if !errors.Is(err, rules.ErrTooLarge) {
 			t.Errorf("the last login: %v, want ErrTooLarge", err)
 		}
 	})
@@ -154,7 +158,7 @@ func TestLogoutIsNeverTooLarge(t *testing.T) {
 
 func TestBarelyCompressibleValueIsCachedOnce(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
-		if got := n.load(1, n.createWith(JSON(payload.Random(1, 100_000)))).base.Value.Size(); got > 120_000 {
+		if got := n.load(1, n.createWith(JSON(payload.Random(1, 100_000)))).view.Base.Value.Size(); got > 120_000 {
 			t.Errorf("100,000 bytes take %d in the cache, want at most 120,000", got)
 		}
 	})
@@ -184,12 +188,6 @@ func TestUpdateLeavesNothingExpanded(t *testing.T) {
 	})
 }
 
-func TestLargestSessionIsDecodable(t *testing.T) {
-	if got := maxSessionBytes + headroom(maxSessionBytes); got > proto.MaxExpandedBytes {
-		t.Errorf("a session may have %d bytes, want at most %d", got, proto.MaxExpandedBytes)
-	}
-}
-
 func TestSaveCompressesOnlyLargeSessions(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.createWith(digits(1))
@@ -204,13 +202,13 @@ func TestSaveCompressesOnlyLargeSessions(t *testing.T) {
 
 func TestQuotaCountsStoredBytesAndCacheExpandedOnes(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
-		r := n.load(1, n.createWith(digits(2<<20))).base.Value
-		if r.weight() > 4<<10 || r.Size() < 2<<20 {
-			t.Errorf("%d bytes of quota and %d of memory, want under 4 KiB and over 2 MiB", r.weight(), r.Size())
+		r := n.load(1, n.createWith(digits(2<<20))).view.Base.Value
+		if r.Weight() > 4<<10 || r.Size() < 2<<20 {
+			t.Errorf("%d bytes of quota and %d of memory, want under 4 KiB and over 2 MiB", r.Weight(), r.Size())
 		}
 		records := n.all[2].records
-		n.succeed(nil, records.Prefetch(t.Context(), []proto.Key{r.key}))
-		if _, cached := records.Served(r.key); cached {
+		n.succeed(nil, records.Prefetch(t.Context(), []proto.Key{r.Key}))
+		if _, cached := records.Served(r.Key); cached {
 			t.Error("the session was prefetched, want it to count as oversized")
 		}
 	})

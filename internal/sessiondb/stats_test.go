@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store/memory"
@@ -77,7 +78,7 @@ func TestStatsReportLockWaits(t *testing.T) {
 			t.Errorf("got %d waits for an unlocked session, want 0", waited.Count)
 		}
 		_, err = m.Locker().Acquire(t.Context(), s.ID(), LeaseOptions{Wait: 2 * time.Second})
-		if !errors.Is(err, ErrLocked) {
+		if !errors.Is(err, rules.ErrLocked) {
 			t.Fatal(err)
 		}
 		if err := first.Release(t.Context()); err != nil {
@@ -88,7 +89,7 @@ func TestStatsReportLockWaits(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err = m.Locker().Acquire(t.Context(), s.ID(), LeaseOptions{Wait: 3 * time.Second})
-		if !errors.Is(err, ErrLocked) {
+		if !errors.Is(err, rules.ErrLocked) {
 			t.Fatal(err)
 		}
 		if err := m.Locker().Release(t.Context(), s.ID(), token); err != nil {
@@ -111,7 +112,7 @@ func TestStatsDoNotCountShortWaitsAsRefused(t *testing.T) {
 			defer lease.Release(t.Context())
 			for node, m := range n.all[:2] {
 				_, _, err := m.Locker().AcquireForClient(t.Context(), id, LeaseOptions{Wait: wait})
-				if got := m.Stats().LeasesRefused; got != want || !errors.Is(err, ErrLocked) {
+				if got := m.Stats().LeasesRefused; got != want || !errors.Is(err, rules.ErrLocked) {
 					t.Errorf("node %d, wait %s: %v and %d refused, want ErrLocked and %d", node, wait, err, got, want)
 				}
 			}

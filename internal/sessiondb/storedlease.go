@@ -10,6 +10,7 @@ import (
 
 	"klatch/internal/clock"
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/storage/monitor"
 	"klatch/internal/telemetry/tracing"
 	"klatch/proto"
@@ -23,26 +24,21 @@ type waitLimit struct {
 	polls bool // the caller chose a short wait, so a timeout does not count in Stats.LeasesRefused
 }
 
-// polls reports whether wait, as in LeaseOptions, is shorter than a request would wait before it gives up.
-func (s *Settings) polls(wait time.Duration) bool {
-	return cmp.Or(wait, s.LeaseWait) < min(s.LeaseWait, defaultLeaseWait)
-}
-
 // acquire waits for the head of the local queue and then for the lease in the store. The caller must dequeue the waiter
 // when it is done with the lease.
 func (k Locker) acquire(
 	ctx context.Context, id string, opts LeaseOptions, lease proto.Lease,
 ) (_ *waiter, locked *storedRevision, err error) {
-	if !ValidID(id) {
-		return nil, nil, ErrNotFound
+	if !rules.ValidID(id) {
+		return nil, nil, rules.ErrNotFound
 	}
 	wait := cmp.Or(opts.Wait, k.settings.LeaseWait)
 	if wait > MaxLeaseWait {
-		return nil, nil, fmt.Errorf("%w: lock wait of %s: use at most %s", ErrInvalid, wait, MaxLeaseWait)
+		return nil, nil, fmt.Errorf("%w: lock wait of %s: use at most %s", rules.ErrInvalid, wait, MaxLeaseWait)
 	}
 	opts.Began = cmp.Or(opts.Began, k.sessions.begin(k.records.Now()))
 	limit := waitLimit{until: k.records.Now().Add(max(wait, 0))}
-	limit.polls = k.settings.polls(opts.Wait)
+	limit.polls = k.settings.Polls(opts.Wait)
 	w, err := k.awaitHead(ctx, id, k.key(id), opts, limit)
 	if err != nil {
 		return nil, nil, err
@@ -67,9 +63,9 @@ func (k Locker) acquire(
 		if err != nil {
 			return err
 		}
-		if entry.Value.key != w.key { // rotated: wait in the queue of the new ID
+		if entry.Value.Key != w.key { // rotated: wait in the queue of the new ID
 			k.queues.remove(w)
-			w, err = k.awaitHead(ctx, id, entry.Value.key, opts, limit)
+			w, err = k.awaitHead(ctx, id, entry.Value.Key, opts, limit)
 			return cmp.Or(err, record.ErrStale)
 		}
 		locked, held, err = k.tryAcquire(ctx, entry, opts.use(), lease, level)
@@ -96,7 +92,7 @@ func (k Locker) awaitHead(
 ) (w *waiter, err error) {
 	w = k.queues.enqueue(key)
 	if w == nil {
-		err = ErrLocked
+		err = rules.ErrLocked
 	} else if !w.isHead() {
 		_, span := tracing.Start(ctx, "wait for a lock")
 		began := k.records.Now()
@@ -106,7 +102,7 @@ func (k Locker) awaitHead(
 		}()
 		w.check = func() error {
 			_, err := k.lockable(ctx, id, Local, opts)
-			if errors.Is(err, ErrGone) || errors.Is(err, ErrNotFound) {
+			if errors.Is(err, rules.ErrGone) || errors.Is(err, rules.ErrNotFound) {
 				return err
 			}
 			return nil
@@ -136,19 +132,19 @@ func (k Locker) lockable(ctx context.Context, id string, level Level, opts Lease
 		return nil, err
 	}
 	access := k.sessions.accessTo(entry.Value, opts.Began, opts.Proof)
-	if forgotten(entry.Value, access, opts.Began) {
-		return nil, ErrNotFound
+	if rules.Forgotten(entry.Value, access, opts.Began) {
+		return nil, rules.ErrNotFound
 	}
-	if entry.Value.replaced() && !opts.forWrite {
+	if entry.Value.IsReplaced() && !opts.forWrite {
 		// Mallory logs in, and spends his voucher with the new cookie. His waiting requests may see only the alias,
 		// from which they would spend it once more.
-		return nil, ErrReplaced
+		return nil, rules.ErrReplaced
 	}
 	records, err := k.sessions.follow(ctx, entry, Latest)
 	if err != nil {
 		return nil, err
 	}
-	return records.last(), records.writable(access, k.records.Now())
+	return entryOf(records.Last()), records.Writable(access, k.records.Now())
 }
 
 // tryAcquire acquires the lease if it is free and returns the locked session; otherwise it returns the current lease.
@@ -160,7 +156,7 @@ func (k Locker) lockable(ctx context.Context, id string, level Level, opts Lease
 func (k Locker) tryAcquire(
 	ctx context.Context, entry *storedRevision, u use, lease proto.Lease, level Level,
 ) (locked *storedRevision, held *proto.Lease, err error) {
-	key := entry.Value.key
+	key := entry.Value.Key
 	held = entry.Value.Lease
 	own := k.holds(held)
 	switch {
@@ -181,9 +177,9 @@ func (k Locker) tryAcquire(
 func (k Locker) writeLease(
 	ctx context.Context, key proto.Key, entry *storedRevision, u use, lease proto.Lease,
 ) (*storedRevision, error) {
-	next := k.rules().nextRecord(entry)
+	next := k.rules().NextRecord(entry.Value)
 	if !u.passive {
-		next.LastAccess = later(next.LastAccess, k.records.Skew.Now().Latest)
+		next.LastAccess = rules.Later(next.LastAccess, k.records.Skew.Now().Latest)
 	}
 	if u.isFirstReturn(entry.Value) {
 		next.FirstIdle = 0
@@ -218,7 +214,7 @@ func (k Locker) awaitRelease(
 		if !limit.polls {
 			k.counts.refused.Add(1)
 		}
-		return false, ErrLocked
+		return false, rules.ErrLocked
 	}
 	k.counts.waits.Add(1)
 	if !wokenBefore && !k.inSync() {
@@ -254,15 +250,15 @@ func (k Locker) expired(key proto.Key, lease *proto.Lease) bool {
 }
 
 // inspect adds to a snapshot what this node knows about the lease on its session. under is the request's own lease.
-func (k Locker) inspect(read *fetched, under heldLease) {
-	if len(read.chain) == 0 {
+func (k Locker) inspect(read *rules.Fetched, under rules.HeldLease) {
+	if len(read.Chain) == 0 {
 		return
 	}
-	switch last := read.chain.last().Value; {
-	case under.release:
-		read.nextHolder = cmp.Or(k.requesterInStore(last.Session), under.nextHolder)
-	case under.token == 0 && last.Lease != nil:
-		read.leaseLapsed = !k.holds(last.Lease) && k.expired(last.key, last.Lease)
+	switch last := read.Chain.Last().Value; {
+	case under.Release:
+		read.NextHolder = cmp.Or(k.requesterInStore(last.Session), under.NextHolder)
+	case under.Token == 0 && last.Lease != nil:
+		read.LeaseLapsed = !k.holds(last.Lease) && k.expired(last.Key, last.Lease)
 	}
 }
 
@@ -279,17 +275,17 @@ func (k Locker) changeLease(
 		}
 		lease := entry.Value.Lease
 		switch {
-		case entry.Value.replaced(): // the lease has moved
-			return k.changeLease(ctx, entry.Value.successorKey(), token, change)
-		case entry.Value.isTombstone():
-			return ErrNotFound
+		case entry.Value.IsReplaced(): // the lease has moved
+			return k.changeLease(ctx, entry.Value.SuccessorKey(), token, change)
+		case entry.Value.IsTombstone():
+			return rules.ErrNotFound
 		case lease != nil && lease.Token == token:
-			next := k.rules().nextRecord(entry)
+			next := k.rules().NextRecord(entry.Value)
 			change(next)
-			_, err := k.sessions.rewrite(ctx, entry, next, leaseNotification(key, lease, next))
+			_, err := k.sessions.rewrite(ctx, entry, next, rules.LeaseNotification(key, lease, next))
 			return err
 		case level == Latest:
-			return ErrLockLost
+			return rules.ErrLockLost
 		}
 		return record.ErrStale
 	})
@@ -300,7 +296,7 @@ func (k Locker) changeLease(
 func (k Locker) renewal(ttl time.Duration, passive bool) func(*proto.Session) {
 	return func(next *proto.Session) {
 		if !passive {
-			next.LastAccess = later(next.LastAccess, k.records.Skew.Now().Latest)
+			next.LastAccess = rules.Later(next.LastAccess, k.records.Skew.Now().Latest)
 		}
 		lease := *next.Lease
 		lease.TTL = cmp.Or(ttl, lease.TTL)
@@ -311,7 +307,7 @@ func (k Locker) renewal(ttl time.Duration, passive bool) func(*proto.Session) {
 
 // passTo returns a change that hands the lease to node, or releases it if node is zero.
 func (k Locker) passTo(node proto.Sender) func(*proto.Session) {
-	return func(next *proto.Session) { k.rules().passLease(next, cmp.Or(k.requesterInStore(next), node)) }
+	return func(next *proto.Session) { k.rules().PassLease(next, cmp.Or(k.requesterInStore(next), node)) }
 }
 
 // handOff passes this node's lease to a waiting peer as soon as no local request needs it.
@@ -322,7 +318,7 @@ func (k Locker) handOff(key proto.Key, node proto.Sender) {
 	if node.Incarnation != 0 && k.queues.addRemote(key, node) {
 		return
 	}
-	k.handOffs.try(ownLease, func(ctx context.Context) {
+	k.handOffs.try(rules.OwnLease, func(ctx context.Context) {
 		w := k.queues.enqueue(key)
 		if w == nil || k.queues.await(ctx, w, pollEvery, nil) != nil {
 			return
@@ -334,7 +330,7 @@ func (k Locker) handOff(key proto.Key, node proto.Sender) {
 		}
 		switch lease := entry.Value.Lease; {
 		case lease == nil: // already free, but the peer missed the notification
-			k.records.Publish(leaseNotification(key, nil, entry.Value.Session))
+			k.records.Publish(rules.LeaseNotification(key, nil, entry.Value.Session))
 		case k.holds(lease):
 			_ = k.changeLease(ctx, key, lease.Token, k.passTo(node)) // on failure the peer repeats its request
 		}

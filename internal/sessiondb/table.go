@@ -11,8 +11,10 @@ import (
 
 	"klatch/internal/clock"
 	"klatch/internal/record"
+	"klatch/internal/record/quota"
 	"klatch/internal/sessiondb/journal"
 	"klatch/internal/sessiondb/reminder"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/storage/monitor"
 	"klatch/proto"
 	"klatch/store"
@@ -21,7 +23,7 @@ import (
 // sessionTable reads and writes the session records of all tenants on one node. It is safe for concurrent use.
 type sessionTable struct {
 	records   *record.Engine
-	table     record.Handle[*revision]
+	table     record.Handle[*rules.Revision]
 	users     *userTable
 	epochs    *epochTable
 	reminders *reminder.Queues
@@ -66,11 +68,11 @@ func newSessionTable(records *record.Engine, opts tableOptions) *sessionTable {
 	t.logouts = newJournal(records)
 	t.epochs = newEpochTable(records, t.logouts, t.watches.wake)
 	t.reminders = reminder.New(records, opts.writable)
-	t.table = record.NewTable(records, record.Kind[*revision]{
-		ID: proto.KindSession, Decode: t.decodeChecked, Corrupt: t.corruptSession, Weigh: (*revision).weight,
-		DeadClass:  (*revision).deadClass,
+	t.table = record.NewTable(records, record.Kind[*rules.Revision]{
+		ID: proto.KindSession, Decode: t.decodeChecked, Corrupt: t.corruptSession, Weigh: (*rules.Revision).Weight,
+		DeadClass:  deadClass,
 		Revoked:    t.epochs.hasEnded,
-		Replicable: func(key proto.Key, r *revision) bool { return !r.isTombstone() && opts.replicates(key) },
+		Replicable: func(key proto.Key, r *rules.Revision) bool { return !r.IsTombstone() && opts.replicates(key) },
 		OnNotification: func(from proto.Sender, notification proto.Notification) {
 			t.onNotification(notification)
 			opts.notified(from, notification)
@@ -89,21 +91,25 @@ func (t *sessionTable) close() error {
 	return t.touches.close()
 }
 
-func sessionKey(tenant, id string) proto.Key {
-	return proto.Key{Tenant: tenant, Kind: proto.KindSession, ID: id}
-}
-
-func decode(key proto.Key, data []byte) (*revision, error) {
+func decode(key proto.Key, data []byte) (*rules.Revision, error) {
 	s, err := proto.DecodeSession(data)
 	if err != nil {
 		return nil, err
 	}
-	return newRevision(key, s), nil
+	return rules.NewRevision(key, s), nil
 }
 
-func (t *sessionTable) corruptSession(err error) (*revision, error) {
+// deadClass returns the quota class of a tombstone or an expired record.
+func deadClass(r *rules.Revision) quota.Class {
+	if r.HasListener() || r.Retained() > 0 {
+		return quota.Ended
+	}
+	return quota.Internal
+}
+
+func (t *sessionTable) corruptSession(err error) (*rules.Revision, error) {
 	t.corrupt.Add(1)
-	return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
+	return nil, fmt.Errorf("%w: %w", rules.ErrCorrupt, err)
 }
 
 // onNotification updates the expiry timers, lock queues and watches after a peer's write.
@@ -126,7 +132,7 @@ func (t *sessionTable) onNotification(notification proto.Notification) {
 	case proto.Touched:
 		t.deadlines.Yield(n.Key)
 		if entry, ok := t.table.Inspect(n.Key); ok && entry.Value.Version < n.Version {
-			entry.Value.recorded.Store(true)
+			entry.Value.Recorded.Store(true)
 		}
 	}
 }
@@ -152,16 +158,16 @@ func (t *sessionTable) fetch(ctx context.Context, key proto.Key, want record.Wan
 		if level == Latest {
 			want = t.want(Latest)
 		}
-		var revoker *userRecord
+		var revoker *rules.User
 		lookup := t.epochs.lookup(ctx, key.Tenant, want.Arrived)
 		entry, revoker, err = t.getWithUser(ctx, key, want)
 		epoch, epochErr := lookup.wait()
 		switch {
 		case errors.Is(err, store.ErrNotFound):
-			return ErrNotFound
+			return rules.ErrNotFound
 		case err != nil:
 			return err
-		case !entry.Value.isLive():
+		case !entry.Value.IsLive():
 			t.deadlines.Cancel(key) // in case this node has missed the end
 			return nil
 		case epochErr != nil:
@@ -176,7 +182,7 @@ func (t *sessionTable) fetch(ctx context.Context, key proto.Key, want record.Wan
 		}
 		if err == nil && ended {
 			entry, err = t.reap(ctx, entry, revoker, epoch)
-		} else if err == nil && entry.Value.loggedOut {
+		} else if err == nil && entry.Value.LoggedOut {
 			entry, err = t.endAgain(ctx, entry, want.Level)
 		}
 		return err
@@ -186,7 +192,7 @@ func (t *sessionTable) fetch(ctx context.Context, key proto.Key, want record.Wan
 
 // expired is like [record.Engine.Expired], except that a session in doubt is live for a logout, which must end it
 // whichever clock is right.
-func (t *sessionTable) expired(ctx context.Context, r *revision, now time.Time) (bool, error) {
+func (t *sessionTable) expired(ctx context.Context, r *rules.Revision, now time.Time) (bool, error) {
 	expired, err := t.records.Expired(r, now)
 	if err != nil && monitor.LaneOf(ctx) == monitor.LogoutLane {
 		return false, nil
@@ -198,7 +204,7 @@ func (t *sessionTable) expired(ctx context.Context, r *revision, now time.Time) 
 // the session still names the user, which rarely changes. With one, both records are read in one round trip.
 func (t *sessionTable) getWithUser(
 	ctx context.Context, key proto.Key, want record.Want,
-) (entry *storedRevision, revoker *userRecord, err error) {
+) (entry *storedRevision, revoker *rules.User, err error) {
 	cached, hit := t.table.Lookup(key, want)
 	switch {
 	case hit:
@@ -220,12 +226,12 @@ func (t *sessionTable) getWithUser(
 
 // getConcurrently rereads a session. At the same time, it checks whether the cached revision known has been revoked.
 func (t *sessionTable) getConcurrently(
-	ctx context.Context, known *revision, want record.Want,
-) (entry *storedRevision, revoker *userRecord, err error) {
+	ctx context.Context, known *rules.Revision, want record.Want,
+) (entry *storedRevision, revoker *rules.User, err error) {
 	var userErr error
 	var reading sync.WaitGroup
 	reading.Go(func() { revoker, userErr = t.users.revoker(ctx, known, want) })
-	entry, err = t.table.Get(ctx, known.key, want)
+	entry, err = t.table.Get(ctx, known.Key, want)
 	reading.Wait()
 	return entry, revoker, cmp.Or(err, userErr)
 }
@@ -238,77 +244,50 @@ func (t *sessionTable) want(level Level) record.Want {
 // read is like fetch, but returns ErrNotFound for a tombstone.
 func (t *sessionTable) read(ctx context.Context, key proto.Key, level Level) (*storedRevision, error) {
 	entry, err := t.fetch(ctx, key, t.want(level))
-	if err == nil && entry.Value.isTombstone() {
-		return nil, ErrNotFound
+	if err == nil && entry.Value.IsTombstone() {
+		return nil, rules.ErrNotFound
 	}
 	return entry, err
 }
 
 // follow returns the chain that starts at entry. It stops before a successor that grants no grace period.
-func (t *sessionTable) follow(ctx context.Context, entry *storedRevision, level Level) (chain, error) {
-	records := chain{entry}
-	for records.last().Value.replaced() {
-		next, err := t.fetch(ctx, records.last().Value.successorKey(), t.want(level))
-		if errors.Is(err, ErrNotFound) || err == nil && next.Value.Grace == nil {
+func (t *sessionTable) follow(ctx context.Context, entry *storedRevision, level Level) (rules.Chain, error) {
+	records := rules.Chain{forRules(entry)}
+	for records.Last().Value.IsReplaced() {
+		next, err := t.fetch(ctx, records.Last().Value.SuccessorKey(), t.want(level))
+		if errors.Is(err, rules.ErrNotFound) || err == nil && next.Value.Grace == nil {
 			break
 		}
 		if err != nil {
 			return nil, err
 		}
-		records = append(records, next).skipSuperseded()
+		records = append(records, forRules(next)).SkipSuperseded()
 	}
 	return records, nil
 }
 
 // readChain returns the chain of the ID in key, or ErrNotFound.
-func (t *sessionTable) readChain(ctx context.Context, key proto.Key, level Level) (fetched, error) {
+func (t *sessionTable) readChain(ctx context.Context, key proto.Key, level Level) (rules.Fetched, error) {
 	entry, err := t.fetch(ctx, key, t.want(level))
 	if err != nil {
-		return fetched{}, err
+		return rules.Fetched{}, err
 	}
 	records, err := t.follow(ctx, entry, level)
-	return fetched{chain: records, current: level == Latest || entry.Value.isTombstone()}, err
-}
-
-// reread is like readChain for a session that the request has already read as base. It avoids the store if base, or a
-// cached revision that differs only by a touch, is likely to be current. The compare-and-swap detects if it is not.
-func (t *sessionTable) reread(ctx context.Context, base *storedRevision, level Level) (fetched, error) {
-	if !t.outdated(base) {
-		if touched := t.touchedSince(base); touched != nil {
-			return fetched{chain: chain{touched}}, nil
-		}
-		if level != Latest {
-			return fetched{chain: chain{base}}, nil
-		}
-	}
-	return t.readChain(ctx, base.Value.key, Latest)
+	return rules.Fetched{Chain: records, Current: level == Latest || entry.Value.IsTombstone()}, err
 }
 
 // outdated reports whether this node knows, without a store read, that entry may no longer be a valid session.
 func (t *sessionTable) outdated(entry *storedRevision) bool {
 	r := entry.Value
-	if r.superseded || !r.isLive() || r.Expired(t.records.Skew.Latest(t.records.Now())) {
+	if r.Superseded || !r.IsLive() || r.Expired(t.records.Skew.Latest(t.records.Now())) {
 		return true
 	}
-	if epoch, cached := t.epochs.peek(r.key.Tenant); !cached || epoch != r.TenantEpoch {
+	if epoch, cached := t.epochs.peek(r.Key.Tenant); !cached || epoch != r.TenantEpoch {
 		return true
 	}
 	if r.User == "" {
 		return false
 	}
-	user, cached := t.users.table.Peek(r.userKey())
-	return cached && user.Value.revokesSession(r.Session)
-}
-
-// touchedSince returns the cached revision if only touches separate it from base, and otherwise nil. A request's save
-// often races with its own touch.
-func (t *sessionTable) touchedSince(base *storedRevision) *storedRevision {
-	newer := t.table.Newer(base.Value.key, base)
-	if newer == nil || newer.Value.Changed != base.Value.Changed {
-		return nil
-	}
-	if base.Value.Lease != nil || newer.Value.Lease != nil || !newer.Value.isLive() {
-		return nil
-	}
-	return newer
+	user, cached := t.users.table.Peek(r.UserKey())
+	return cached && user.Value.RevokesSession(r.Session)
 }

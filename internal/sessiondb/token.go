@@ -52,15 +52,6 @@ func PastedValue(cookie string) string {
 	return strings.TrimPrefix(strings.TrimPrefix(value, "s%3A"), "s:")
 }
 
-// ShortIDChars is the length of a session ID in the console's lists. That is 72 random bits, so it is unique too.
-const ShortIDChars = 12
-
-// ParseShortID returns the start of a session ID that an operator has copied from the console, without its ellipsis.
-func ParseShortID(text string) (prefix string, ok bool) {
-	prefix = strings.TrimRight(text, ".…")
-	return prefix, len(prefix) == ShortIDChars && isBase64URL(prefix)
-}
-
 // maxCookieAge is the cap that browsers put on a cookie's lifetime.
 const maxCookieAge = 400 * 24 * time.Hour
 
@@ -73,8 +64,8 @@ func (s *Session) MaxAge(now time.Time) int {
 		return 0
 	}
 	age := maxCookieAge
-	if absolute := s.record.Absolute; absolute > 0 {
-		age = min(age, s.record.LoggedIn().Add(absolute).Sub(now))
+	if absolute := s.view.Record.Absolute; absolute > 0 {
+		age = min(age, s.view.Record.LoggedIn().Add(absolute).Sub(now))
 	}
 	return max(int(age/time.Second), 1)
 }

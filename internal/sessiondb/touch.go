@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/rules"
 	"klatch/proto"
 )
 
@@ -39,8 +40,8 @@ type use struct {
 
 // isFirstReturn reports whether u shows that the visitor of r has kept the cookie, which lifts the cap on the idle
 // timeout. The request that has created r shows nothing, however often it reads, locks or saves.
-func (u use) isFirstReturn(r *revision) bool {
-	return r.unvisited() && (!u.passive || u.byCookie) && accessTo(r, 0, u.proof) != mayBind
+func (u use) isFirstReturn(r *rules.Revision) bool {
+	return r.Unvisited() && (!u.passive || u.byCookie) && rules.AccessTo(r, 0, u.proof) != rules.MayBind
 }
 
 // note records a use at now.
@@ -52,7 +53,8 @@ func (t *touches) note(entry *storedRevision, u use, now time.Time) {
 		// Lift the cap, but keep the access time: Django counts a session's lifetime from its last save.
 		t.writeLater(entry, r.LastAccess)
 	case u.passive:
-	case r.unvisited() && !returned && t.sessions.records.Skew.Latest(now).Sub(r.LastAccess) <= r.idle()/idleTolerance:
+	case r.Unvisited() && !returned &&
+		t.sessions.records.Skew.Latest(now).Sub(r.LastAccess) <= r.EffectiveIdle()/rules.IdleTolerance:
 		// This request has just created the session. A touch is not due yet, and would lift the cap.
 	default:
 		t.touch(entry, now)
@@ -66,11 +68,11 @@ func (t *touches) touch(entry *storedRevision, now time.Time) {
 
 // writeLater calls write in the background, if a touch is due.
 func (t *touches) writeLater(entry *storedRevision, now time.Time) {
-	unclaim, due := entry.Value.claimTouch(now)
+	unclaim, due := entry.Value.ClaimTouch(now)
 	if !due {
 		return
 	}
-	key := entry.Value.key
+	key := entry.Value.Key
 	if !t.writers.try(touchTimeout, func(ctx context.Context) {
 		_ = t.write(ctx, key, entry, unclaim, now) // on failure, the next read or Close retries
 	}) {
@@ -82,19 +84,19 @@ func (t *touches) writeLater(entry *storedRevision, now time.Time) {
 // keepAlive is like touch, but only if the session is about to expire.
 func (t *touches) keepAlive(entry *storedRevision, now time.Time) {
 	latest := t.sessions.records.Skew.Latest(now)
-	if end, ok := entry.Value.deadline(); ok && end.Sub(latest) < entry.Value.idle()/4+2*TickEvery {
+	if end, ok := entry.Value.Deadline(); ok && end.Sub(latest) < entry.Value.EffectiveIdle()/4+2*TickEvery {
 		t.touch(entry, now)
 	}
 }
 
 // write stores now as the session's access time. It retries on conflict, unless the other writer also recorded an
-// access. On a store error it calls unclaim, obtained from claimTouch, so that the next read retries. If entry and
+// access. On a store error it calls unclaim, obtained from ClaimTouch, so that the next read retries. If entry and
 // unclaim are nil, it first reads the session and claims the touch.
 func (t *touches) write(
 	ctx context.Context, key proto.Key, entry *storedRevision, unclaim func(), now time.Time,
 ) error {
 	err := record.Retry(ctx, func(level record.Level) (err error) {
-		if newer := t.sessions.table.Newer(key, entry); newer != nil && newer.Value.covers(now) {
+		if newer := t.sessions.table.Newer(key, entry); newer != nil && newer.Value.Covers(now) {
 			return nil // a save has recorded the access
 		}
 		if level == Latest || entry == nil {
@@ -102,21 +104,21 @@ func (t *touches) write(
 				return err
 			}
 			var due bool
-			unclaim, due = entry.Value.claimTouch(now)
+			unclaim, due = entry.Value.ClaimTouch(now)
 			if !due {
 				return nil
 			}
-		} else if entry.Value.recorded.Load() {
+		} else if entry.Value.Recorded.Load() {
 			return record.ErrStale
 		}
-		next := t.sessions.rules().nextRecord(entry)
-		next.LastAccess = later(next.LastAccess, now)
+		next := t.sessions.rules().NextRecord(entry.Value)
+		next.LastAccess = rules.Later(next.LastAccess, now)
 		next.FirstIdle = 0
 		touched := proto.Touched{Key: key, Version: next.Version}
 		_, err = t.sessions.rewrite(ctx, entry, next, touched)
 		return err
 	})
-	if err == nil || errors.Is(err, ErrGone) || errors.Is(err, ErrNotFound) {
+	if err == nil || errors.Is(err, rules.ErrGone) || errors.Is(err, rules.ErrNotFound) {
 		t.pending.remove(key)
 		return nil
 	}
@@ -154,7 +156,7 @@ func (p *pendingTouches) add(key proto.Key, at time.Time) {
 		p.at = map[proto.Key]time.Time{}
 	}
 	if known, ok := p.at[key]; ok || len(p.at) < maxPendingTouches {
-		p.at[key] = later(known, at)
+		p.at[key] = rules.Later(known, at)
 	}
 }
 

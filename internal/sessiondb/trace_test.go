@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit/tracetest"
 )
 
@@ -149,7 +150,7 @@ func (s *story) runOnCluster(c storyCommand) (_ *Session, err error) {
 		_, err = node.LogoutAll(ctx)
 	case "strict":
 		for _, m := range s.all {
-			m.settings.Conflict = Strict
+			m.settings.Conflict = rules.Strict
 		}
 	case "stop-cleanup":
 		for _, m := range s.all {
@@ -170,7 +171,7 @@ func (s *story) beginRequest(node *Manager, c storyCommand) (view *Session, err 
 	case "read":
 		cookie := s.cookie(c.argument)
 		view, err = node.LoadCookie(s.t.Context(), new(Session), cookie, LoadOptions{})
-		if errors.Is(err, ErrNotFound) {
+		if errors.Is(err, rules.ErrNotFound) {
 			view, err = node.Start(Draft{Replaces: cookie.Secret.ID()})
 		}
 	default:
@@ -189,9 +190,9 @@ func (s *story) runInRequest(r *storyRequest, c storyCommand) (_ *Session, err e
 	case "relock":
 		_, err = r.node.Lock(ctx, r.view, respond(c.argument, 200))
 	case "pop":
-		found, err := r.node.Pop(ctx, r.view, c.argument, Response{}, func(Value) error { return nil })
+		found, err := r.node.Pop(ctx, r.view, c.argument, rules.Response{}, func(Value) error { return nil })
 		if !found {
-			return nil, cmp.Or(err, ErrNotFound)
+			return nil, cmp.Or(err, rules.ErrNotFound)
 		}
 	case "clear":
 		r.view.Replace(nil)
@@ -206,7 +207,7 @@ func (s *story) runInRequest(r *storyRequest, c storyCommand) (_ *Session, err e
 	case "unbind":
 		_, err = r.node.SetUser(ctx, r.view, Login{Unbind: true})
 	case "logout":
-		_, err = r.node.DeleteWith(ctx, r.view.ID(), DeleteOptions{Proof: r.view.Proof()})
+		_, err = r.node.DeleteWith(ctx, r.view.ID(), rules.DeleteOptions{Proof: r.view.Proof()})
 		return nil, err
 	case "revoke":
 		_, err = r.node.Users().LogoutUserFor(ctx, c.argument, r.view.Proof())
@@ -225,8 +226,8 @@ func (s *story) cookie(name string) Token { return Token{Secret: s.cookies[name[
 // describe returns the result of a command, and names the view's cookie if that is new.
 func (s *story) describe(view *Session, err error) string {
 	switch {
-	case ResponseStands(err):
-		lost, _ := errors.AsType[*RaceError](err)
+	case rules.ResponseStands(err):
+		lost, _ := errors.AsType[*rules.RaceError](err)
 		return lost.Outcome.String() + " " + errorName(err)
 	case err != nil:
 		return errorName(err)
@@ -242,7 +243,7 @@ func (s *story) describe(view *Session, err error) string {
 		s.cookies = append(s.cookies, secret)
 	}
 	words := []string{string(rune('A' + slices.Index(s.cookies, secret)))}
-	if outcome := view.LastSave().Outcome; outcome != Saved {
+	if outcome := view.LastSave().Outcome; outcome != rules.Saved {
 		words = slices.Insert(words, 0, outcome.String())
 	}
 	if user := view.User(); user != "" {
@@ -260,9 +261,9 @@ func errorName(err error) string {
 		name string
 		err  error
 	}{
-		{"ErrReplaced", ErrReplaced}, {"ErrLoggedOut", ErrLoggedOut}, {"ErrGone", ErrGone},
-		{"ErrNotFresh", ErrNotFresh}, {"ErrConflict", ErrConflict},
-		{"ErrNotFound", ErrNotFound}, {"ErrLocked", ErrLocked},
+		{"ErrReplaced", rules.ErrReplaced}, {"ErrLoggedOut", rules.ErrLoggedOut}, {"ErrGone", rules.ErrGone},
+		{"ErrNotFresh", rules.ErrNotFresh}, {"ErrConflict", rules.ErrConflict},
+		{"ErrNotFound", rules.ErrNotFound}, {"ErrLocked", rules.ErrLocked},
 	} {
 		if errors.Is(err, known.err) {
 			return known.name

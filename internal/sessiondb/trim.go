@@ -10,6 +10,7 @@ import (
 
 	"klatch/internal/record/quota"
 	"klatch/internal/sessiondb/reminder"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/storage/monitor"
 	"klatch/internal/storage/scanner"
 	"klatch/proto"
@@ -29,7 +30,7 @@ func (m *Manager) trim(ctx context.Context, request quota.Trim) (freed bool, err
 	return m.sessions.reminders.Compact(ctx, request.Tenant, func(queue reminder.Name, r proto.Reminder) bool {
 		var due proto.Version
 		err := l.inspect(ctx, r.ID, Latest, func(entry *storedRevision) error {
-			due = m.sessions.rules().nextCheck(queue.Listener, r, entry.Value, 0)
+			due = m.sessions.rules().NextCheck(queue.Listener, r, entry.Value, 0)
 			return nil
 		})
 		return err == nil && due == 0
@@ -63,10 +64,10 @@ func (l Listeners) discardOldest(ctx context.Context, request quota.Trim) (freed
 		excess[ended] -= bytes
 		writes.Go(func() error {
 			return l.inspect(ctx, id, Latest, func(entry *storedRevision) error {
-				if entry.Value == nil || entry.Value.retained() == 0 {
+				if entry.Value == nil || entry.Value.Retained() == 0 {
 					return nil
 				}
-				err := l.release(ctx, l.sessions.rules().discard(entry))
+				err := l.release(ctx, l.sessions.rules().Discard(forRules(entry)))
 				discarded.CompareAndSwap(false, err == nil)
 				return err
 			})
@@ -77,18 +78,19 @@ func (l Listeners) discardOldest(ctx context.Context, request quota.Trim) (freed
 }
 
 // eachRetained visits the records of class quota.Ended. ended is when the session ended, in Unix seconds. Records that
-// no listener awaits are backdated by noticeRetention, so that discardOldest drops them first.
+// no listener awaits are backdated by NoticeRetention, so that discardOldest drops them first.
 func (l Listeners) eachRetained(ctx context.Context, visit func(id string, ended, bytes int64)) error {
 	records := l.sessions.records
 	now := records.Skew.Now().Earliest
-	return scanner.Each(ctx, records.Store, sessionKey(l.tenant, ""), func(key proto.Key, stored store.Record) error {
-		if r, err := decode(key, stored.Value); err == nil && r.Expired(now) && r.deadClass() == quota.Ended {
-			ended, _ := r.deadline()
-			if !r.isLive() {
+	prefix := rules.SessionKey(l.tenant, "")
+	return scanner.Each(ctx, records.Store, prefix, func(key proto.Key, stored store.Record) error {
+		if r, err := decode(key, stored.Value); err == nil && r.Expired(now) && deadClass(r) == quota.Ended {
+			ended, _ := r.Deadline()
+			if !r.IsLive() {
 				ended = r.End.At.Time()
 			}
-			if r.Notice == nil && !r.listened() {
-				ended = ended.Add(-noticeRetention)
+			if r.Notice == nil && !r.HasListener() {
+				ended = ended.Add(-rules.NoticeRetention)
 			}
 			visit(key.ID, ended.Unix(), quota.RecordBytes(key, stored.Value))
 		}

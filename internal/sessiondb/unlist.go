@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"klatch/internal/sessiondb/rules"
 	"klatch/proto"
 )
 
@@ -35,7 +36,7 @@ func (t *userTable) unlist(ctx context.Context, key proto.Key, ids ...string) er
 		return err
 	}
 	ids = t.unlistings.pending(key)
-	_, err = t.update(ctx, key, turn, func(old *userRecord) *proto.User { return unlist(old, ids...) })
+	_, err = t.update(ctx, key, turn, func(old *rules.User) *proto.User { return rules.Unlist(old, ids...) })
 	if err != nil {
 		return err
 	}

@@ -10,19 +10,10 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/storage/monitor"
 	"klatch/proto"
 	"klatch/store"
-)
-
-// OverLimit is the policy for a login by a user who already has Settings.MaxSessions sessions.
-type OverLimit uint8
-
-const (
-	// DropOldest evicts the oldest session. Under a limit above 32, it spares up to 32 that are in use.
-	DropOldest OverLimit = iota
-	// Refuse fails the login with ErrTooMany.
-	Refuse
 )
 
 const (
@@ -34,18 +25,13 @@ const (
 	// checkedPerLogin is how many listed sessions a login checks for expiry. Each login adds one entry and prunes up to
 	// four, so expired sessions do not accumulate.
 	checkedPerLogin = 4
-	// maxExactLimit is the highest Settings.MaxSessions under which every login checks all sessions of a full list.
-	maxExactLimit = 32
-	// maxSpared is how many of a user's oldest sessions an eviction can pass over. It is at most maxExactLimit, so that
-	// the new session is never a candidate.
-	maxSpared = 32
 	// maxChecking limits the concurrent operations with which a login checks or evicts sessions.
 	maxChecking = 64
 	// clearTimeout bounds the deletion of revoked sessions from the store.
 	clearTimeout = time.Minute
 )
 
-// UserIndex maps each user of a tenant to that user's sessions. See rules_user.go for how.
+// UserIndex maps each user of a tenant to that user's sessions. See rules/user.go for how.
 //
 // A UserIndex is a small handle that is passed by value. It is safe for concurrent use.
 type UserIndex struct {
@@ -53,7 +39,7 @@ type UserIndex struct {
 	sessions *sessionTable
 	users    *userTable
 
-	application Application
+	application rules.Application
 }
 
 // Device is one live session of a user.
@@ -76,19 +62,19 @@ func (u UserIndex) Devices(ctx context.Context, name string) ([]Device, error) {
 	devices := []Device{}
 	var dead []string
 	for _, listed := range known.Value.Sessions {
-		if listed.IsToken || !reaches(u.application.name, listed.Application) {
+		if listed.IsToken || !rules.Reaches(u.application.Name(), listed.Application) {
 			continue
 		}
 		entry, err := u.read(ctx, listed)
 		device := Device{ID: listed.ID, Label: listed.Label, LoggedIn: listed.Bound, LastAccess: listed.Bound}
 		switch {
-		case errors.Is(err, ErrCorrupt): // one corrupt session must not hide the others
+		case errors.Is(err, rules.ErrCorrupt): // one corrupt session must not hide the others
 			devices = append(devices, device)
-		case errors.Is(err, ErrNotFound):
+		case errors.Is(err, rules.ErrNotFound):
 			dead = append(dead, listed.ID)
 		case err != nil:
 			return nil, err
-		case entry.Value.isLive() && u.application.sees(entry.Value.Session): // a rotation may just have ended the ID
+		case entry.Value.IsLive() && u.application.Sees(entry.Value.Session): // a rotation may just have ended the ID
 			device.Application = entry.Value.Application.String()
 			device.LastAccess = view(entry).LastAccess()
 			device.Route = entry.Value.Route
@@ -109,18 +95,14 @@ func (u UserIndex) LogoutUser(ctx context.Context, name string) (unconfirmed []s
 // LogoutUserFor is like LogoutUser on behalf of the request with the given proof. Of the requests that have read the
 // user, only that one can log in again.
 func (u UserIndex) LogoutUserFor(ctx context.Context, name, proof string) (unconfirmed []string, err error) {
-	caller := parseOrigin(proof)
-	if !caller.hasUser(name) {
-		caller = origin{}
-	}
 	ctx, cancel := record.Detach(ForLogout(ctx))
 	defer cancel()
 	var ended []proto.UserSession
-	var before *userRecord
+	var before *rules.User
 	var after *proto.User
 	attempts := 0
 	turn := u.users.turns.AwaitUrgent(ctx, u.key(name))
-	version, err := u.users.update(ctx, u.key(name), turn, func(old *userRecord) *proto.User {
+	version, err := u.users.update(ctx, u.key(name), turn, func(old *rules.User) *proto.User {
 		ended = append(ended, old.Sessions...) // append, because an earlier attempt may have been applied
 		before = old
 		attempts++
@@ -129,7 +111,7 @@ func (u UserIndex) LogoutUserFor(ctx context.Context, name, proof string) (uncon
 		if attempts > starvedAfter {
 			return nil
 		}
-		after = u.sessions.rules().revoke(old, u.application.name, caller)
+		after = u.sessions.rules().LogoutUser(old, name, u.application, proof)
 		return after
 	})
 	if errors.Is(err, store.ErrNoSpace) || err == nil && attempts > starvedAfter {
@@ -171,7 +153,7 @@ func (u UserIndex) findDead(ctx context.Context, listed []proto.UserSession) []s
 	reads.SetLimit(maxChecking)
 	for i, s := range listed {
 		reads.Go(func() error {
-			if _, err := u.read(ctx, s); errors.Is(err, ErrNotFound) {
+			if _, err := u.read(ctx, s); errors.Is(err, rules.ErrNotFound) {
 				dead[i] = s.ID
 			}
 			return nil
@@ -182,14 +164,14 @@ func (u UserIndex) findDead(ctx context.Context, listed []proto.UserSession) []s
 }
 
 // choose returns the IDs of the sessions that e deletes. Usually it reads only those, and the ones that it spares.
-func (u UserIndex) choose(ctx context.Context, e eviction) []string {
-	count := len(e.candidates) - e.spare
+func (u UserIndex) choose(ctx context.Context, e rules.Eviction) []string {
+	count := len(e.Candidates) - e.Spare
 	var chosen []string
-	for i, id := range e.candidates {
+	for i, id := range e.Candidates {
 		if len(chosen) == count {
 			break
 		}
-		if i >= e.spare || !u.isInUse(ctx, id) {
+		if i >= e.Spare || !u.isInUse(ctx, id) {
 			chosen = append(chosen, id)
 		}
 	}
@@ -199,7 +181,7 @@ func (u UserIndex) choose(ctx context.Context, e eviction) []string {
 // isInUse reports whether a session is known to have been used since its login.
 func (u UserIndex) isInUse(ctx context.Context, id string) bool {
 	entry, err := u.read(ctx, proto.UserSession{ID: id})
-	return err == nil && entry.Value.usedSinceLogin()
+	return err == nil && entry.Value.UsedSinceLogin()
 }
 
 // pruneLater checks a few of a user's sessions in the background, and unlists those that have ended.
@@ -218,16 +200,17 @@ func (u UserIndex) pruneLater(name string, listed []proto.UserSession) {
 }
 
 // get returns the record of a user, or nil if name is empty.
-func (u UserIndex) get(ctx context.Context, name string, level Level) (*storedUser, error) {
+func (u UserIndex) get(ctx context.Context, name string, level Level) (rules.StoredUser, error) {
 	if name == "" {
-		return nil, nil
+		return rules.StoredUser{}, nil
 	}
-	return u.users.get(ctx, u.key(name), record.Want{Level: level})
+	entry, err := u.users.get(ctx, u.key(name), record.Want{Level: level})
+	return userForRules(entry), err
 }
 
 // read returns a listed session, or ErrNotFound if it has ended.
 func (u UserIndex) read(ctx context.Context, listed proto.UserSession) (*storedRevision, error) {
-	return u.sessions.read(ctx, sessionKey(u.tenant, listed.ID), record.Session)
+	return u.sessions.read(ctx, rules.SessionKey(u.tenant, listed.ID), record.Session)
 }
 
-func (u UserIndex) key(name string) proto.Key { return userKey(u.tenant, name) }
+func (u UserIndex) key(name string) proto.Key { return rules.UserKey(u.tenant, name) }

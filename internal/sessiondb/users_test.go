@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
@@ -80,7 +81,7 @@ func TestLogoutUserEndsEverySession(t *testing.T) {
 			t.Errorf("LogoutUser() made %d writes, want 1", writes)
 		}
 		for i, s := range inFlight { // the store may accept a save, but the session stays revoked
-			if err := n.all[i%3].Commit(t.Context(), s, Request{}); err != nil && !errors.Is(err, ErrGone) {
+			if err := n.all[i%3].Commit(t.Context(), s, Request{}); err != nil && !errors.Is(err, rules.ErrGone) {
 				t.Error(err)
 			}
 		}
@@ -174,10 +175,10 @@ func TestUserIndexEnforcesMaxSessions(t *testing.T) {
 		n.expectGone(1, ids[0])
 	})
 	onVirtualTime(t, func(o *Options) {
-		o.MaxSessions, o.OverLimit, o.Idle = 1, Refuse, time.Minute
+		o.MaxSessions, o.OverLimit, o.Idle = 1, rules.Refuse, time.Minute
 	}, func(t *testing.T, n *nodes) {
 		first := n.login(0, "ann", "")
-		if _, err := n.all[1].Create(t.Context(), Draft{User: "ann"}); !errors.Is(err, ErrTooMany) {
+		if _, err := n.all[1].Create(t.Context(), Draft{User: "ann"}); !errors.Is(err, rules.ErrTooMany) {
 			t.Errorf("second Create() = %v, want ErrTooMany", err)
 		}
 		n.load(2, first.ID())
@@ -229,13 +230,13 @@ func TestLoginFailureEvictsNoSession(t *testing.T) {
 	onVirtualTime(t, configure, func(t *testing.T, n *nodes) {
 		s := n.login(0, "ann", "phone")
 		_, err := n.all[1].Create(t.Context(), Draft{User: "ann", Attributes: tooMuch})
-		if !errors.Is(err, ErrTooLarge) {
+		if !errors.Is(err, rules.ErrTooLarge) {
 			t.Fatal(err)
 		}
 		synctest.Wait()
 		attempt := n.load(2, s.ID())
 		attempt.Set("x", tooMuch["x"])
-		if _, err := n.all[2].Rotate(t.Context(), attempt, Login{}); !errors.Is(err, ErrTooLarge) {
+		if _, err := n.all[2].Rotate(t.Context(), attempt, Login{}); !errors.Is(err, rules.ErrTooLarge) {
 			t.Fatal(err)
 		}
 		synctest.Wait()
@@ -269,7 +270,7 @@ func TestLoginConcurrentKeepsLatest(t *testing.T) {
 func TestUserIndexRepairsList(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Idle = time.Minute }, func(t *testing.T, n *nodes) {
 		for range checkedPerLogin {
-			if _, err := n.all[0].Create(t.Context(), Draft{User: "ann", Idle: Never}); err != nil {
+			if _, err := n.all[0].Create(t.Context(), Draft{User: "ann", Idle: rules.Never}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -411,7 +412,7 @@ func TestEvictionKeepsLimitIfAllSessionsAreInUse(t *testing.T) {
 func TestLogoutUserNotifiesSubscribers(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		for range 3 {
-			if _, err := n.all[0].Create(t.Context(), Draft{User: "ann", Idle: Never}); err != nil {
+			if _, err := n.all[0].Create(t.Context(), Draft{User: "ann", Idle: rules.Never}); err != nil {
 				t.Fatal(err)
 			}
 		}

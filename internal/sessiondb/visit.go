@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/rules"
 	"klatch/proto"
 )
 
@@ -24,7 +25,7 @@ type Callbacks interface {
 func (m *Manager) StartVisit(draft Draft) (*Session, error) {
 	s, err := m.Start(draft)
 	if err == nil {
-		s.record.FirstIdle = m.firstIdle()
+		s.view.Record.FirstIdle = m.firstIdle()
 	}
 	return s, err
 }
@@ -33,12 +34,12 @@ func (m *Manager) StartVisit(draft Draft) (*Session, error) {
 // succeeds.
 func (m *Manager) Open(ctx context.Context, token Token, opts LoadOptions) (*Session, error) {
 	s, err := m.LoadCookie(ctx, new(Session), token, opts)
-	if errors.Is(err, ErrNotFound) {
+	if errors.Is(err, rules.ErrNotFound) {
 		return m.Start(Draft{Replaces: token.Secret.ID(), Proof: opts.Proof})
 	}
 	if err == nil {
 		// The application never sees what Open has read, so only its earlier reads can have told it the user.
-		s.origin = parseOrigin(opts.Proof)
+		s.view.Origin = rules.ParseOrigin(opts.Proof)
 	}
 	return s, err
 }
@@ -54,14 +55,14 @@ func (m *Manager) LoadCookie(ctx context.Context, spare *Session, token Token, o
 		return nil, err
 	}
 	// The request began after its cookie was issued, unless that version is from a wrong clock.
-	began := moment(max(opts.Began, token.Version), opts.Began.Time())
-	unbound := s.base.Value.Unbound
-	if opts.Began != 0 && began < unbound && !inFuture(unbound, m.sessions.sharedNow()) {
+	began := rules.Moment(max(opts.Began, token.Version), opts.Began.Time())
+	unbound := s.view.Base.Value.Unbound
+	if opts.Began != 0 && began < unbound && !rules.InFuture(unbound, m.sessions.sharedNow()) {
 		// The request began before the user changed in place, but loads only now. It must not save into the new user's
 		// session, just as if it had loaded earlier.
-		s.access = mayRead
+		s.view.Access = rules.MayRead
 	}
-	s.secret, s.remember = token.Secret, token.Remember
+	s.view.Secret, s.remember = token.Secret, token.Remember
 	return s, nil
 }
 
@@ -84,7 +85,7 @@ func (m *Manager) KeepAlive(s *Session, now time.Time) { m.sessions.touches.keep
 // that is not cached, it is read in the background.
 func (m *Manager) KeepLatestAlive(s *Session, now time.Time) {
 	base := s.stored()
-	if entry, ok := m.sessions.table.Peek(base.Value.key); ok {
+	if entry, ok := m.sessions.table.Peek(base.Value.Key); ok {
 		m.sessions.touches.keepAlive(entry, now)
 		return
 	}
@@ -92,9 +93,9 @@ func (m *Manager) KeepLatestAlive(s *Session, now time.Time) {
 		return
 	}
 	m.Background(TickEvery, func(ctx context.Context) {
-		entry, err := m.sessions.read(ctx, base.Value.key, Local)
+		entry, err := m.sessions.read(ctx, base.Value.Key, Local)
 		switch {
-		case errors.Is(err, ErrNotFound), err == nil && !entry.Value.isLive():
+		case errors.Is(err, rules.ErrNotFound), err == nil && !entry.Value.IsLive():
 			s.ended.Store(base)
 		case err == nil:
 			m.sessions.touches.keepAlive(entry, now)
@@ -105,17 +106,17 @@ func (m *Manager) KeepLatestAlive(s *Session, now time.Time) {
 // Adopt takes over a sticky session whose owner has stopped serving, so that the load balancer routes the session's
 // further requests to this node. On failure, the next request tries again.
 func (m *Manager) Adopt(ctx context.Context, s *Session) {
-	if !m.settings.Sticky || s.lease != nil || s.record.End != nil ||
+	if !m.settings.Sticky || s.lease != nil || s.view.Record.End != nil ||
 		s.Route() == m.records.Node || m.opts.Serving(s.Route()) {
 		return
 	}
-	next := m.rules().nextRecord(s.base)
+	next := m.rules().NextRecord(s.view.Base.Value)
 	next.Route = m.records.Node
 	next.FirstIdle = 0
-	next.LastAccess = later(next.LastAccess, m.records.Skew.Now().Latest)
-	touched := proto.Touched{Key: s.base.Value.key, Version: next.Version}
-	if adopted, err := m.sessions.rewrite(ctx, s.base, next, touched); err == nil {
-		s.base, s.record = adopted, adopted.Value.Session
+	next.LastAccess = rules.Later(next.LastAccess, m.records.Skew.Now().Latest)
+	touched := proto.Touched{Key: s.view.Base.Value.Key, Version: next.Version}
+	if adopted, err := m.sessions.rewrite(ctx, entryOf(s.view.Base), next, touched); err == nil {
+		s.view.Base, s.view.Record = forRules(adopted), adopted.Value.Session
 	}
 }
 
@@ -129,10 +130,11 @@ func (m *Manager) Outdated(s *Session, token Token, level Level) bool {
 // CheckNotReplaced returns ErrReplaced, as a Commit with save would, if s must not be created: a login has replaced the
 // ID in its [Draft.Replaces], and the cookie of s would overwrite that of the login. began is as in LoadOptions.
 func (m *Manager) CheckNotReplaced(ctx context.Context, s *Session, began proto.Version, save Request) error {
-	req := &request{Login: Login{Request: save}, view: s.fork().state}
-	old, err := m.Load(ctx, req.view.draft.Replaces, LoadOptions{Passive: true, Lazy: true, Began: began})
-	if errors.Is(err, ErrReplaced) || (err == nil && old.UnderOldID()) { // a locked path sees no session in an alias
-		return m.lose(req, ErrReplaced)
+	req := s.fork().propose(Login{Request: save})
+	old, err := m.Load(ctx, req.View.Draft.Replaces, LoadOptions{Passive: true, Lazy: true, Began: began})
+	// A locked path sees no session in an alias.
+	if errors.Is(err, rules.ErrReplaced) || (err == nil && old.UnderOldID()) {
+		return m.lose(&req, rules.ErrReplaced)
 	}
 	return nil // a store error will also fail the creation
 }
@@ -147,16 +149,16 @@ func (m *Manager) Rotated(ctx context.Context, s *Session) bool {
 	if base == nil || known.End != nil {
 		return base != nil
 	}
-	entry, ok := m.sessions.table.Peek(base.Value.key)
+	entry, ok := m.sessions.table.Peek(base.Value.Key)
 	if !ok || entry.Value.Version < known.Version || m.sessions.outdated(entry) {
 		want := m.sessions.want(record.Session)
 		want.After = known.Changed
 		var err error
-		if entry, err = m.sessions.fetch(ctx, base.Value.key, want); err != nil {
-			return errors.Is(err, ErrNotFound)
+		if entry, err = m.sessions.fetch(ctx, base.Value.Key, want); err != nil {
+			return errors.Is(err, rules.ErrNotFound)
 		}
 	}
-	return !entry.Value.isLive() || entry.Value.Nonce != known.Nonce
+	return !entry.Value.IsLive() || entry.Value.Nonce != known.Nonce
 }
 
 // Background runs do asynchronously, to keep a session alive. It returns false if too many such tasks are running or
@@ -167,35 +169,31 @@ func (m *Manager) Background(within time.Duration, do func(context.Context)) boo
 
 // Lock locks the session behind s in the middle of a request. The unsaved changes are validated as for a save with
 // that response, and what is not dropped stays unsaved. s then shows the latest revision, and has no reads.
-func (m *Manager) Lock(ctx context.Context, s *Session, response Response) (*Lease, error) {
+func (m *Manager) Lock(ctx context.Context, s *Session, response rules.Response) (*Lease, error) {
 	fork := s.fork()
-	before := fork.state
-	if before.access == mayRead {
-		return nil, before.base.Value.gone()
+	before := fork.view
+	if before.Access == rules.MayRead {
+		return nil, before.Base.Value.Gone()
 	}
-	lease, err := m.Locker().Acquire(ctx, before.id, LeaseOptions{After: before.record.Changed, Proof: fork.Proof()})
+	lease, err := m.Locker().Acquire(ctx, before.ID, LeaseOptions{After: before.Record.Changed, Proof: fork.Proof()})
 	if err != nil {
 		return nil, goneIfNotFound(err)
 	}
-	var v verdict
-	if before.hasChanges() {
-		req := &request{view: before}
-		req.Response = response
-		v, err = m.rules().validateSave(req, before.edit, chain{lease.session.base})
-		err = m.rules().lose(req, err)
+	var v rules.Verdict
+	if before.HasChanges() {
+		req := fork.propose(Login{Request: Request{Response: response}})
+		v, err = m.rules().ValidateLock(&req, lease.session.view.Base)
 		m.NoteConflict(response.Route, &v.Result, err)
 	}
 	if err != nil {
 		_ = lease.Release(ctx) // on failure the lease expires
 		return nil, err
 	}
-	fork.rebase(lease.session.base)
-	fork.edit = v.edit
+	fork.view.AdvanceLock(lease.session.view.Base, v)
 	fork.lease = lease
-	fork.lastSave = Result{}
 	s.join(fork, before)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.reads = Reads{}
+	s.view.Reads = rules.Reads{}
 	return lease, nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"klatch/internal/concurrency/task"
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/rules"
 	"klatch/proto"
 )
 
@@ -50,10 +51,10 @@ func (m *Manager) Watch(ctx context.Context, id string, s *Session, passive bool
 		entry, err := m.sessions.read(ctx, keys[0], record.Session)
 		now := m.records.Now()
 		switch {
-		case errors.Is(err, ErrNotFound), err == nil && entry.Value.Nonce != known.Nonce:
-			return ErrGone
-		case err == nil && !entry.Value.isLive():
-			return ErrReplaced
+		case errors.Is(err, rules.ErrNotFound), err == nil && entry.Value.Nonce != known.Nonce:
+			return rules.ErrGone
+		case err == nil && !entry.Value.IsLive():
+			return rules.ErrReplaced
 		case err == nil:
 			known = entry.Value.Session
 			failing = time.Time{}
@@ -67,7 +68,7 @@ func (m *Manager) Watch(ctx context.Context, id string, s *Session, passive bool
 		}
 		pause := watchPause(known, m.records.Skew.Now().Earliest)
 		if pause <= 0 && err != nil { // the store is failing, but the absolute timeout is known to have passed
-			return ErrGone
+			return rules.ErrGone
 		}
 		select {
 		case <-woken:

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 )
 
 // Secure controls the cookie's Secure attribute, which restricts it to TLS connections.
@@ -28,15 +29,15 @@ func (p *Policy) CheckCookie() error {
 	full := WithDefaults(*p)
 	cookie := http.Cookie{Name: full.CookieName, Path: full.Path, Domain: full.Domain}
 	if err := cookie.Valid(); err != nil {
-		return fmt.Errorf("%w: %w", sessiondb.ErrInvalid, err)
+		return fmt.Errorf("%w: %w", rules.ErrInvalid, err)
 	}
 	if p.Secure == SecureNever && full.needsSecure() {
 		return fmt.Errorf("%w: cookie %s needs Secure because of its prefix, SameSite=None or Partitioned: "+
-			"set cookie.secure to auto or always", sessiondb.ErrInvalid, full.CookieName)
+			"set cookie.secure to auto or always", rules.ErrInvalid, full.CookieName)
 	}
 	if hasPrefix(full.CookieName, "__Host-") && (full.Path != "/" || full.Domain != "") {
 		return fmt.Errorf("%w: cookie %s must have the path / and no domain",
-			sessiondb.ErrInvalid, full.CookieName)
+			rules.ErrInvalid, full.CookieName)
 	}
 	return nil
 }

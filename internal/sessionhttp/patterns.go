@@ -8,7 +8,7 @@ import (
 	"regexp"
 	"strings"
 
-	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 )
 
 // Patterns match requests using [http.ServeMux] syntax: "/cart/", "GET /", "POST /checkout/{step}".
@@ -42,7 +42,7 @@ func ParsePatterns(texts ...string) (Patterns, error) {
 		patterns[i] = pattern{text, http.NewServeMux()}
 		if err := cmp.Or(handle(patterns[i].mux, text), checkCanMatch(text)); err != nil {
 			return nil, fmt.Errorf("%w: request pattern %.100q (examples: /cart/, POST /order/{id}): %w",
-				sessiondb.ErrInvalid, text, err)
+				rules.ErrInvalid, text, err)
 		}
 	}
 	return patterns, nil

@@ -4,8 +4,8 @@ import (
 	"net/http"
 	"strings"
 
-	"klatch/internal/sessiondb"
 	"klatch/internal/sessiondb/races"
+	"klatch/internal/sessiondb/rules"
 )
 
 // RouteOf returns the route of r: the path of its router's pattern, or else its own path. A pattern that matches a
@@ -20,6 +20,6 @@ func RouteOf(r *http.Request, framework string) races.Route {
 
 // PresumedResponse returns the response to r for a library that saves before the status is known. It presumes a
 // redirect, so changes are dropped only if they would be with any status.
-func PresumedResponse(r *http.Request) sessiondb.Response {
-	return sessiondb.Response{Route: RouteOf(r, races.GoAdapter), Status: http.StatusSeeOther}
+func PresumedResponse(r *http.Request) rules.Response {
+	return rules.Response{Route: RouteOf(r, races.GoAdapter), Status: http.StatusSeeOther}
 }

@@ -15,6 +15,7 @@ import (
 	"klatch/internal/admin"
 	"klatch/internal/record/pager"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 )
 
 var (
@@ -152,7 +153,7 @@ func TestEndSessionTrustsOnlyTheStore(t *testing.T) {
 		t.Fatal(err)
 	}
 	b := open(t, server)
-	for _, id := range []string{string(s.Token().Secret), s.ID()[:sessiondb.ShortIDChars], ""} {
+	for _, id := range []string{string(s.Token().Secret), s.ID()[:rules.ShortIDChars], ""} {
 		_, body := b.send(http.MethodPost, "/sessions/end?user=ann&id="+id, nil)
 		if !strings.Contains(body, "no session with this ID") || logs.Len() > 0 {
 			t.Errorf("ending session %q = %s and logged %v, want an error and no log", id, body, logs.All())

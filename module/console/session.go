@@ -12,6 +12,7 @@ import (
 	"klatch/internal/admin/page"
 	"klatch/internal/node"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 )
 
 // sessionDetails is the data of the Session page.
@@ -45,7 +46,7 @@ func newAttribute(name string, data []byte) attribute {
 // showSession shows the session whose ID is in the query. A POST reveals its attributes, and writes an audit line.
 func showSession(r page.Request) (any, error) {
 	id := r.Query.Get("id")
-	if !sessiondb.ValidID(id) {
+	if !rules.ValidID(id) {
 		return nil, page.BadInput(errors.New("this is not a session ID"))
 	}
 	tenant, err := r.Tenant()
@@ -70,7 +71,7 @@ func showSession(r page.Request) (any, error) {
 // readSession loads a session without resetting its idle timeout. It returns nil if there is none.
 func readSession(r page.Request, tenant *node.Tenant, id string) (*sessiondb.Session, error) {
 	s, err := tenant.Sessions.Load(r.Context(), id, sessiondb.LoadOptions{Level: sessiondb.Latest, Passive: true})
-	if errors.Is(err, sessiondb.ErrNotFound) {
+	if errors.Is(err, rules.ErrNotFound) {
 		return nil, nil
 	}
 	return s, err

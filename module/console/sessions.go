@@ -11,6 +11,7 @@ import (
 	"klatch/internal/node"
 	"klatch/internal/record/pager"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/store"
 )
 
@@ -40,7 +41,7 @@ func sessionsOf(r page.Request) (*sessiondb.Manager, error) {
 	if name == "" {
 		return &tenant.Sessions, nil
 	}
-	application, err := sessiondb.NewApplication(name)
+	application, err := rules.NewApplication(name)
 	if err != nil {
 		return nil, page.BadInput(err)
 	}
@@ -126,7 +127,7 @@ func sessionIn(r page.Request, tenant *node.Tenant, text string) (string, error)
 			return id, nil
 		}
 	}
-	if short, ok := sessiondb.ParseShortID(value); ok {
+	if short, ok := rules.ParseShortID(value); ok {
 		found, err := tenant.Sessions.Browse(r.Context(), sessiondb.Filter{IDPrefix: short}, pager.Paging{Limit: 1})
 		if err != nil || len(found.Items) == 0 {
 			return "", err
@@ -198,8 +199,8 @@ func endSession(r page.Request, tenant *node.Tenant, id string) (page.Plan, erro
 	ctx := sessiondb.ForLogout(r.Context())
 	s, err := tenant.Sessions.Load(ctx, id, sessiondb.LoadOptions{Level: sessiondb.Latest, Passive: true})
 	switch {
-	case errors.Is(err, sessiondb.ErrCorrupt):
-	case errors.Is(err, sessiondb.ErrNotFound):
+	case errors.Is(err, rules.ErrCorrupt):
+	case errors.Is(err, rules.ErrNotFound):
 		return page.Plan{}, errors.New("this tenant has no session with this ID: it may have ended, or have a new ID")
 	case err != nil:
 		return page.Plan{}, errUnreadable

@@ -11,6 +11,7 @@ import (
 	"github.com/gorilla/sessions"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/sessionhttp"
 	"klatch/session"
 	"klatch/store"
@@ -126,7 +127,7 @@ func (s *Store) load(r *http.Request, token sessiondb.Token) (*view, error) {
 		return nil, tenant.TenantErr
 	}
 	loaded, err := tenant.DB.Load(r.Context(), token.Secret.ID(), sessiondb.LoadOptions{After: token.Version})
-	if errors.Is(err, sessiondb.ErrReplaced) {
+	if errors.Is(err, rules.ErrReplaced) {
 		// A login has just replaced this cookie. The request gets an empty view that only a login can save, because the
 		// cookie of a new session would overwrite the login's.
 		loaded, err = tenant.DB.LoadCookie(r.Context(), new(sessiondb.Session), token, sessiondb.LoadOptions{})
@@ -230,7 +231,7 @@ func (s *Store) Save(r *http.Request, w http.ResponseWriter, saved *sessions.Ses
 	err = known.save(ctx, tenant.DB, req, user, saved.ID == "")
 	// The changes were dropped, or a logout has ended the session. Set no cookie, because it could overwrite the cookie
 	// of a concurrent login.
-	if sessiondb.ResponseStands(err) {
+	if rules.ResponseStands(err) {
 		return nil
 	}
 	if err != nil {
@@ -294,7 +295,7 @@ func (s *Store) destroy(
 		}
 	case known != nil:
 		if view := known.session; view.Saved() {
-			_, err = db.DeleteWith(ctx, view.ID(), sessiondb.DeleteOptions{Proof: view.Proof()})
+			_, err = db.DeleteWith(ctx, view.ID(), rules.DeleteOptions{Proof: view.Proof()})
 		}
 	case saved.ID != "":
 		_, err = db.Delete(ctx, saved.ID)

@@ -11,6 +11,7 @@ import (
 
 	"klatch/internal/sessiondb"
 	"klatch/internal/sessiondb/races"
+	"klatch/internal/sessiondb/rules"
 	"klatch/proto"
 )
 
@@ -111,7 +112,7 @@ func outline(attribute sessiondb.Value) sessiondb.Value {
 	if err != nil { // the attribute belongs to another program or release
 		return attribute
 	}
-	return sessiondb.Outline(e.Value)
+	return rules.Outline(e.Value)
 }
 
 func decode(data []byte) (entry, error) {

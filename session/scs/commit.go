@@ -9,6 +9,7 @@ import (
 
 	"klatch/internal/sessiondb"
 	"klatch/internal/sessiondb/races"
+	"klatch/internal/sessiondb/rules"
 	"klatch/session"
 )
 
@@ -26,7 +27,7 @@ type commit struct {
 	expiry  time.Time
 }
 
-// create saves a new session. It fails with sessiondb.ErrExists if the token has been used before.
+// create saves a new session. It fails with rules.ErrExists if the token has been used before.
 func (c *commit) create(ctx context.Context) error {
 	draft, renews, err := c.draft(ctx)
 	if err != nil {
@@ -116,20 +117,20 @@ func (c *commit) validateRenewal(previous loadedSession) error {
 
 // validateTransition checks a commit that renews the token or changes the user for conflicts with other requests. known
 // is the session as this request has loaded it, and last is the stored session that the commit replaces.
-func (c *commit) validateTransition(known loadedSession, last *sessiondb.Session) (sessiondb.Result, error) {
+func (c *commit) validateTransition(known loadedSession, last *sessiondb.Session) (rules.Result, error) {
 	stored, _ := last.Get(contentName)
 	if known.content == nil || bytes.Equal(stored.Data, known.content) {
-		return sessiondb.Result{}, nil
+		return rules.Result{}, nil
 	}
 	snapshot, err := c.store.decode(known.content)
 	if err != nil {
-		return sessiondb.Result{}, err
+		return rules.Result{}, err
 	}
 	latest, err := c.store.decode(stored.Data)
 	if err != nil {
-		return sessiondb.Result{}, err
+		return rules.Result{}, err
 	}
-	save := sessiondb.DecodedSave{
+	save := rules.DecodedSave{
 		Snapshot: snapshot.values, Own: c.own.values, Latest: latest.values, Version: last.Version(),
 		Rotates: true, OwnUser: c.own.user, LatestUser: latest.user,
 	}
@@ -137,11 +138,11 @@ func (c *commit) validateTransition(known loadedSession, last *sessiondb.Session
 	if submittedTwice {
 		// Ignore session.conflict=strict, so that a login form that is submitted twice works. The commit can then
 		// conflict only by restoring a value that another request has removed.
-		save.Conflict = sessiondb.Merge
+		save.Conflict = rules.Merge
 	}
 	_, result, err := c.db.ValidateDecoded(save)
 	if submittedTwice {
-		return sessiondb.Result{}, err
+		return rules.Result{}, err
 	}
 	return result, err
 }
@@ -151,21 +152,21 @@ func (c *commit) validateTransition(known loadedSession, last *sessiondb.Session
 // ErrorFunc calls repeat, which tries the commit again with the request's method and status.
 type refusedError struct {
 	error
-	repeat func(sessiondb.Response) error
+	repeat func(rules.Response) error
 }
 
 func (e *refusedError) Unwrap() error { return e.error }
 
 // save saves an existing session, and counts any conflict once.
 func (c *commit) save(ctx context.Context) error {
-	result, err := c.trySave(ctx, sessiondb.Response{Route: unknownRoute})
-	if _, lost := errors.AsType[*sessiondb.RaceError](err); !lost {
+	result, err := c.trySave(ctx, rules.Response{Route: unknownRoute})
+	if _, lost := errors.AsType[*rules.RaceError](err); !lost {
 		c.db.NoteConflict(unknownRoute, &result, err)
 		return err
 	}
 	// The conflict is counted when ErrorFunc repeats the commit, or else when the request ends.
 	cancelCount := context.AfterFunc(ctx, func() { c.db.NoteConflict(unknownRoute, &result, err) })
-	return &refusedError{err, func(response sessiondb.Response) error {
+	return &refusedError{err, func(response rules.Response) error {
 		result, err := c.trySave(ctx, response)
 		if cancelCount() {
 			c.db.NoteConflict(response.Route, &result, err)
@@ -177,7 +178,7 @@ func (c *commit) save(ctx context.Context) error {
 // lose returns the error for a commit that cannot be saved, because its session has ended or has a new user. If the
 // request has loaded the session, the error also says whether the request must fail, or may be served without its
 // changes.
-func (c *commit) lose(response sessiondb.Response, cause error) error {
+func (c *commit) lose(response rules.Response, cause error) error {
 	if c.known.content == nil { // the request has not loaded the session with FindCtx, as inside Iterate
 		return cause
 	}
@@ -185,7 +186,7 @@ func (c *commit) lose(response sessiondb.Response, cause error) error {
 	if err != nil {
 		return err
 	}
-	_, _, err = c.db.ValidateDecoded(sessiondb.DecodedSave{
+	_, _, err = c.db.ValidateDecoded(rules.DecodedSave{
 		Snapshot: snapshot.values, Own: c.own.values, Response: response, Lost: cause,
 	})
 	return err
@@ -193,7 +194,7 @@ func (c *commit) lose(response sessiondb.Response, cause error) error {
 
 // trySave saves an existing session. After a success, it updates the request's snapshot, with which the request's next
 // commit is compared.
-func (c *commit) trySave(ctx context.Context, response sessiondb.Response) (sessiondb.Result, error) {
+func (c *commit) trySave(ctx context.Context, response rules.Response) (rules.Result, error) {
 	var result applied
 	err := update(ctx, c.db, idOf(c.known.token), c.known.proof, func(current *sessiondb.Session) (err error) {
 		result, err = c.apply(current, response)
@@ -201,13 +202,13 @@ func (c *commit) trySave(ctx context.Context, response sessiondb.Response) (sess
 	})
 	switch {
 	case errors.Is(err, session.ErrGone) && c.changesNothing():
-		return sessiondb.Result{}, errNothingLost
+		return rules.Result{}, errNothingLost
 	case errors.Is(err, session.ErrGone):
-		return sessiondb.Result{}, c.lose(response, err)
+		return rules.Result{}, c.lose(response, err)
 	case err != nil:
-		return sessiondb.Result{}, err
+		return rules.Result{}, err
 	case result.refusal != nil:
-		return sessiondb.Result{}, result.refusal
+		return rules.Result{}, result.refusal
 	}
 	c.known.content = result.snapshot
 	c.known.user = c.own.user
@@ -225,7 +226,7 @@ func (c *commit) changesNothing() bool {
 
 // applied is the result of commit.apply.
 type applied struct {
-	sessiondb.Result
+	rules.Result
 	// snapshot is the request's snapshot after this commit: the encoded values that it has loaded, plus its saved
 	// changes. The request's next commit is compared with it.
 	snapshot []byte
@@ -237,7 +238,7 @@ type applied struct {
 // apply writes the commit's values into current, the latest stored version of the session. If another request has
 // changed the values since this request loaded them, the rule for concurrent requests decides which keys are written,
 // or refuses the commit.
-func (c *commit) apply(current *sessiondb.Session, response sessiondb.Response) (applied, error) {
+func (c *commit) apply(current *sessiondb.Session, response rules.Response) (applied, error) {
 	stored, _ := current.Get(contentName)
 	contended := c.known.content != nil && !bytes.Equal(c.known.content, stored.Data)
 	latest, err := c.store.decode(stored.Data)
@@ -253,7 +254,7 @@ func (c *commit) apply(current *sessiondb.Session, response sessiondb.Response) 
 	}
 	var result applied
 	var keys []string
-	keys, result.Result, result.refusal = c.db.ValidateDecoded(sessiondb.DecodedSave{
+	keys, result.Result, result.refusal = c.db.ValidateDecoded(rules.DecodedSave{
 		Snapshot: snapshot.values, Own: c.own.values, Latest: latest.values, Version: current.Version(),
 		Response: response,
 	})
@@ -261,7 +262,7 @@ func (c *commit) apply(current *sessiondb.Session, response sessiondb.Response) 
 		return result, nil //nolint:nilerr // see applied.refusal
 	}
 	next := latest.with(keys, c.own)
-	if result.Outcome != sessiondb.Dropped && !c.own.deadline.Equal(snapshot.deadline) {
+	if result.Outcome != rules.Dropped && !c.own.deadline.Equal(snapshot.deadline) {
 		next.deadline = c.own.deadline
 		snapshot.deadline = c.own.deadline
 	}

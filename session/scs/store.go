@@ -13,6 +13,7 @@ import (
 	upstream "github.com/alexedwards/scs/v2"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/sessionhttp"
 	"klatch/session"
 )
@@ -85,7 +86,7 @@ func ErrorFunc(w http.ResponseWriter, r *http.Request, err error) {
 	if refused, ok := errors.AsType[*refusedError](err); ok {
 		err = refused.repeat(sessionhttp.PresumedResponse(r))
 	}
-	if err == nil || errors.Is(err, errNothingLost) || sessiondb.ResponseStands(err) {
+	if err == nil || errors.Is(err, errNothingLost) || rules.ResponseStands(err) {
 		return
 	}
 	log.Print(err)
@@ -135,7 +136,7 @@ func (s *Store) DeleteCtx(ctx context.Context, token string) error {
 		return err
 	}
 	known, found := s.requests.lookup(ctx, token)
-	deleted, err := db.DeleteWith(ctx, idOf(token), sessiondb.DeleteOptions{Proof: known.proof})
+	deleted, err := db.DeleteWith(ctx, idOf(token), rules.DeleteOptions{Proof: known.proof})
 	if err != nil {
 		return fmt.Errorf("deleting the session: %w", err)
 	}
@@ -181,9 +182,9 @@ func (s *Store) CommitCtx(ctx context.Context, token string, b []byte, expiry ti
 	}
 	if !found && !strings.HasPrefix(token, idMark) {
 		switch err := c.create(ctx); {
-		case errors.Is(err, sessiondb.ErrEnded):
+		case errors.Is(err, rules.ErrEnded):
 			return errReused
-		case !errors.Is(err, sessiondb.ErrExists):
+		case !errors.Is(err, rules.ErrExists):
 			return err
 		}
 	}
@@ -199,7 +200,7 @@ func (s *Store) CommitCtx(ctx context.Context, token string, b []byte, expiry ti
 }
 
 // errReused is the error for the token of an ended session. It does not wrap ErrConflict, since no retry would help.
-var errReused = fmt.Errorf("%w: %s", session.ErrGone, sessiondb.ErrEnded.Error())
+var errReused = fmt.Errorf("%w: %s", session.ErrGone, rules.ErrEnded.Error())
 
 // minExtension is the shortest time by which keepAlive extends a session.
 const minExtension = 10 * time.Second
@@ -265,7 +266,7 @@ func update(ctx context.Context, db *sessiondb.Manager, id, proof string, change
 	// All scs values are stored in one attribute. With session.conflict=strict, any two concurrent writes would
 	// conflict on that attribute, so the setting is overridden here. commit.apply applies it to the individual values
 	// instead.
-	req := sessiondb.Request{Conflict: sessiondb.Merge}
+	req := sessiondb.Request{Conflict: rules.Merge}
 	_, err := db.Update(ctx, id, sessiondb.LoadOptions{Proof: proof}, req, change)
 	if errors.Is(err, session.ErrNotFound) {
 		return session.ErrGone

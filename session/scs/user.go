@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/session"
 )
 
@@ -33,9 +34,9 @@ func (s *Store) load(ctx context.Context, db *sessiondb.Manager, id string) (*se
 		return loaded, user, nil
 	}
 	login := sessiondb.Login{User: user, KeepSecret: true}
-	login.Change = func(latest *sessiondb.Session) error { // a login restarts the absolute timeout
+	login.Change = sessiondb.Change(func(latest *sessiondb.Session) error { // a login restarts the absolute timeout
 		return latest.SetTimeouts(0, timeout(db.Now(), expiryOf(latest)))
-	}
+	})
 	// Binding can fail, for example if the store is full. The user must still be able to read the session and log out,
 	// so the error is ignored. The next request tries again.
 	_, _ = db.SetUser(ctx, loaded, login)
@@ -79,7 +80,7 @@ func (c *commit) logOut(ctx context.Context) error {
 	// The logout could not be saved, so the session must end. Usually the node has already deleted the session in place
 	// of the save, and ResponseStands is then true. In the other cases, delete the session here: for example, if
 	// setUser failed while loading the session, or if the node does not know the session's user.
-	if !sessiondb.ResponseStands(err) {
+	if !rules.ResponseStands(err) {
 		if err := c.store.DeleteCtx(ctx, c.known.token); err != nil {
 			return err
 		}
@@ -97,10 +98,10 @@ func (c *commit) setUser(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var result sessiondb.Result
+	var result rules.Result
 	login := sessiondb.Login{User: c.own.user, KeepSecret: c.own.user != "", Unbind: c.own.user == ""}
 	login.Response.Route = unknownRoute
-	login.Change = func(latest *sessiondb.Session) (err error) {
+	login.Change = sessiondb.Change(func(latest *sessiondb.Session) (err error) {
 		if result, err = c.validateTransition(c.known, latest); err != nil {
 			return err
 		}
@@ -111,7 +112,7 @@ func (c *commit) setUser(ctx context.Context) error {
 		}
 		_, absolute := timeouts(start, c.expiry, c.own.deadline)
 		return latest.SetTimeouts(0, absolute)
-	}
+	})
 	if _, err := c.db.SetUser(ctx, current, login); err != nil {
 		return err
 	}

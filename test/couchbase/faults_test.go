@@ -12,6 +12,7 @@ import (
 
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"
 	"klatch/test/couchbase/cbnode"
@@ -195,7 +196,7 @@ func (r *race) count(deadline context.Context, m *sessiondb.Manager) {
 			r.acknowledged.Add(1)
 		case errors.Is(err, sessiondb.ErrOutcomeUnknown):
 			r.unknown.Add(1)
-		case errors.Is(err, sessiondb.ErrNotFound), errors.Is(err, sessiondb.ErrGone):
+		case errors.Is(err, rules.ErrNotFound), errors.Is(err, rules.ErrGone):
 			r.Errorf("the session was reported as deleted: %v", err)
 			return
 		default:

@@ -9,6 +9,7 @@ import (
 
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
@@ -69,7 +70,7 @@ func TestNewSessionsAvoidServerThatIsDown(t *testing.T) {
 // The replicas learn of a commit only with the next write.
 func TestEpochIsCurrentWhileItsServerIsDown(t *testing.T) {
 	t.Parallel()
-	for replicas, want := range []error{store.ErrPartial, sessiondb.ErrNotFound, sessiondb.ErrNotFound} {
+	for replicas, want := range []error{store.ErrPartial, rules.ErrNotFound, rules.ErrNotFound} {
 		cluster := startNode(t, cbnode.Options{Servers: 3, Replicas: replicas, VBuckets: vbuckets, NoRangeScans: true})
 		s := open(t, options(t, cluster, slowMachine))
 		m, engine := startSessions(t, s, 1)

@@ -14,6 +14,7 @@ import (
 	"klatch/internal/record/pager"
 	"klatch/internal/sessiondb"
 	"klatch/internal/sessiondb/races"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/storage/monitor"
 	"klatch/proto"
 	"klatch/session"
@@ -160,16 +161,16 @@ func Of(err error) Problem {
 	if p, ok := errors.AsType[Problem](err); ok {
 		return p
 	}
-	lost, ok := errors.AsType[*sessiondb.RaceError](err)
+	lost, ok := errors.AsType[*rules.RaceError](err)
 	if !ok {
 		return ofCause(err)
 	}
 	p := ofCause(lost.Cause)
 	p.Warning = lost.Warning
-	if lost.Outcome != sessiondb.Refused {
+	if lost.Outcome != rules.Refused {
 		p.Outcome = lost.Outcome.String()
 	}
-	if lost.Outcome == sessiondb.Ended {
+	if lost.Outcome == rules.Ended {
 		p.Detail = "The user is logged out. The session could not be saved without its user, so it has been deleted."
 	}
 	return p
@@ -178,7 +179,7 @@ func Of(err error) Problem {
 // ofCause is like Of for an error that says nothing about a race.
 func ofCause(err error) Problem {
 	status := session.Status(err)
-	if conflict, ok := errors.AsType[*sessiondb.ConflictError](err); ok {
+	if conflict, ok := errors.AsType[*rules.ConflictError](err); ok {
 		p := New(status, "conflict", "The session has changed",
 			"Another request changed attribute %.64q. No changes were made. Read the session and try again.",
 			races.MaskName(conflict.Attribute))
@@ -194,62 +195,62 @@ func ofCause(err error) Problem {
 		return p
 	}
 	switch {
-	case errors.Is(err, sessiondb.ErrCorrupt):
+	case errors.Is(err, rules.ErrCorrupt):
 		return New(status, "session-corrupt", "The stored session is corrupt",
 			"The session's record cannot be decoded. Other sessions are not affected. "+
 				"Delete the session and create a new one.")
-	case errors.Is(err, sessiondb.ErrOutdated):
+	case errors.Is(err, rules.ErrOutdated):
 		return New(http.StatusPreconditionFailed, "snapshot-outdated", "The session has changed",
 			"Another request has changed or locked the session. No changes were made. "+
 				"Send the save again, with the snapshot's attributes and what the web request has read.")
-	case errors.Is(err, sessiondb.ErrEnded):
+	case errors.Is(err, rules.ErrEnded):
 		p := New(http.StatusConflict, "session-exists", "The secret has been used",
 			"A session with this ID has recently been deleted or replaced, or has expired. To keep logouts final, "+
 				"the ID cannot be used again for up to eleven minutes. No changes were made. Generate a new ID. "+
 				"Keep data whose IDs are reused on the Redis port.")
 		p.Ended = true
 		return p
-	case errors.Is(err, sessiondb.ErrExists):
+	case errors.Is(err, rules.ErrExists):
 		return New(http.StatusConflict, "session-exists", "The secret has been used",
 			"Another session has this secret. No changes were made. Generate a new one.")
-	case errors.Is(err, sessiondb.ErrNotFresh):
+	case errors.Is(err, rules.ErrNotFresh):
 		return New(http.StatusConflict, "rotation-required", "The secret predates the login",
 			"Only the request that created or rotated a session may bind a user to it, with the Klatch-Proof that it "+
 				"got then. No changes were made. Send the user to POST /v1/session/rotate.")
-	case errors.Is(err, sessiondb.ErrLoggedOut):
+	case errors.Is(err, rules.ErrLoggedOut):
 		return New(status, "session-logged-out", "The user has been logged out",
 			"Since this web request read its session, another has logged the user out or changed the user. "+
 				"No changes were made. Do not retry or create a session: that would undo the logout.")
-	case errors.Is(err, sessiondb.ErrReplaced) && errors.Is(err, sessiondb.ErrNotFound):
+	case errors.Is(err, rules.ErrReplaced) && errors.Is(err, rules.ErrNotFound):
 		p := New(http.StatusNotFound, "session-gone", "No such session",
 			"A login has just replaced the cookie. Do not create a session: it would overwrite the new cookie.")
 		p.Replaced = true
 		return p
-	case errors.Is(err, sessiondb.ErrReplaced):
+	case errors.Is(err, rules.ErrReplaced):
 		return New(status, "session-replaced", "The session has a new cookie",
 			"Another request, such as a login, has just replaced the cookie. No changes were made. "+
 				"Send the request again with the browser's new cookie. "+
 				"Do not create a session: its cookie would log the user out.")
-	case errors.Is(err, sessiondb.ErrNotFound), errors.Is(err, sessiondb.ErrGone):
+	case errors.Is(err, rules.ErrNotFound), errors.Is(err, rules.ErrGone):
 		return New(status, "session-gone", "No such session",
 			"The session was deleted, has expired, or never existed. Create a new one.")
-	case errors.Is(err, sessiondb.ErrLocked):
+	case errors.Is(err, rules.ErrLocked):
 		return New(status, "session-locked", "Another request has locked the session",
 			"The lock was not released in time. No changes were made. Try again.").Retry(1)
-	case errors.Is(err, sessiondb.ErrLockLost):
+	case errors.Is(err, rules.ErrLockLost):
 		return New(status, "lock-lost", "The lock on the session is lost",
 			"The lock was released, or not renewed in time. Another client may have changed the session since. "+
 				"No changes were made. Lock the session again, and read it.")
-	case errors.Is(err, sessiondb.ErrTooMany):
+	case errors.Is(err, rules.ErrTooMany):
 		return New(status, "too-many-sessions", "The user has too many sessions",
 			"%v. No changes were made. End one of them, or raise session.per-user.", err)
 	case errors.Is(err, session.ErrReadOnly):
 		return New(status, "read-only", "A read-only request has changed its session",
 			"The request is marked read-only, either by session.read-only or by the request itself. "+
 				"No changes were made.")
-	case errors.Is(err, sessiondb.ErrTooLarge):
+	case errors.Is(err, rules.ErrTooLarge):
 		return TooLarge("%v. No changes were made. Store less in a session, or raise session.max-bytes.", err)
-	case errors.Is(err, sessiondb.ErrInvalid), errors.Is(err, pager.ErrInvalidPaging):
+	case errors.Is(err, rules.ErrInvalid), errors.Is(err, pager.ErrInvalidPaging):
 		return BadRequest("%v", err)
 	case errors.Is(err, sessiondb.ErrOutcomeUnknown), errors.Is(err, store.ErrAmbiguous):
 		return New(status, "outcome-unknown", "The outcome of the write is unknown",

@@ -13,6 +13,7 @@ import (
 	"klatch/internal/document"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit/crash"
 	"klatch/internal/testkit/fake"
 	"klatch/store/intent"
@@ -121,7 +122,7 @@ func (w *world) read(s subject) string {
 	switch s.kind {
 	case sessionKind:
 		found, err := w.sessions.Load(ctx, s.id, sessiondb.LoadOptions{Passive: true})
-		if errors.Is(err, sessiondb.ErrNotFound) || err == nil && w.sessions.Rotated(ctx, found) {
+		if errors.Is(err, rules.ErrNotFound) || err == nil && w.sessions.Rotated(ctx, found) {
 			return crash.Absent
 		}
 		w.check(err)
@@ -142,7 +143,7 @@ func (w *world) changeSession() {
 	cookie, user := &w.cookies[slot], fmt.Sprint("user", slot)
 	current := subject{sessionKind, cookie.ID()}
 	s, err := w.sessions.Load(ctx, current.id, sessiondb.LoadOptions{})
-	if errors.Is(err, sessiondb.ErrNotFound) {
+	if errors.Is(err, rules.ErrNotFound) {
 		s, err = w.sessions.Create(ctx, sessiondb.Draft{Idle: 24 * time.Hour})
 		w.check(err)
 		*cookie = s.Token().Secret

@@ -10,6 +10,7 @@ import (
 	"klatch/internal/document"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit/crash"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
@@ -83,7 +84,7 @@ func TestLogoutWorksWithoutSpaceForReads(t *testing.T) {
 
 		_, err = w.sessions.Delete(ctx, uncached.ID())
 		w.check(err)
-		_, err = w.sessions.DeleteWith(ctx, loaded.ID(), sessiondb.DeleteOptions{Proof: loaded.Proof()})
+		_, err = w.sessions.DeleteWith(ctx, loaded.ID(), rules.DeleteOptions{Proof: loaded.Proof()})
 		w.check(err)
 		if left := w.shards.Keys(); len(left) > 0 {
 			t.Errorf("keys after the logouts = %v, want none", left)

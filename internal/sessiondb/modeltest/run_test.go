@@ -23,6 +23,7 @@ import (
 	"klatch/internal/api"
 	"klatch/internal/node/agent"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/sessionhttp"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit"
@@ -173,13 +174,13 @@ func newWorld(t *testing.T, s scenario) *world {
 		Idle: s.defaults.idle, Absolute: s.defaults.absolute, MaxSessions: s.perUser, Sticky: s.sticky,
 	}
 	if s.refuse {
-		settings.OverLimit = sessiondb.Refuse
+		settings.OverLimit = rules.Refuse
 	}
 	if s.strict {
-		settings.Conflict = sessiondb.Strict
+		settings.Conflict = rules.Strict
 	}
 	if s.exclusive {
-		settings.Locking = sessiondb.Exclusive
+		settings.Locking = rules.Exclusive
 	}
 	inMemory := memory.New(memory.Options{})
 	t.Cleanup(func() { inMemory.Close() })

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
@@ -82,7 +83,7 @@ type crashedLogin struct {
 	err        error // of the victim's attempt
 }
 
-func newCrashedLogin(t *testing.T, writes int, policy sessiondb.OverLimit) *crashedLogin {
+func newCrashedLogin(t *testing.T, writes int, policy rules.OverLimit) *crashedLogin {
 	shards := &fake.Shards{Refuse: func(fake.Method, proto.Key) error {
 		time.Sleep(rand.N(roundTrip))
 		return nil
@@ -116,7 +117,7 @@ func (l *crashedLogin) run(concurrent func()) {
 // find returns the session that has the given ID now, or nil.
 func (l *crashedLogin) find(id string) *sessiondb.Session {
 	s, err := l.Load(l.t.Context(), id, latest)
-	if errors.Is(err, sessiondb.ErrNotFound) || err == nil && l.Rotated(l.t.Context(), s) {
+	if errors.Is(err, rules.ErrNotFound) || err == nil && l.Rotated(l.t.Context(), s) {
 		return nil
 	}
 	l.succeed(s, err)
@@ -177,7 +178,7 @@ func (l *crashedLogin) withRetry() {
 // A logout that comes second ends the new session too. A login that comes second starts an empty session.
 func (l *crashedLogin) withLogout() {
 	l.run(func() {
-		l.succeed(l.DeleteWith(l.t.Context(), l.old.ID(), sessiondb.DeleteOptions{Proof: l.old.Proof()}))
+		l.succeed(l.DeleteWith(l.t.Context(), l.old.ID(), rules.DeleteOptions{Proof: l.old.Proof()}))
 	})
 	l.expect(result{retired: true}, result{retired: true, loggedIn: true, listed: true})
 }
@@ -193,7 +194,7 @@ func (l *crashedLogin) withLogoutEverywhere() {
 func (l *crashedLogin) withRivalForTheLastPlace() {
 	var err error
 	l.run(func() { _, err = l.Create(l.t.Context(), sessiondb.Draft{User: "ann"}) })
-	if errors.Is(err, sessiondb.ErrTooMany) {
+	if errors.Is(err, rules.ErrTooMany) {
 		l.expect(complete)
 	} else {
 		l.succeed(l.expect(result{}), err)
@@ -219,15 +220,15 @@ func TestLoginIsAtomic(t *testing.T) {
 	const maxWrites, interleavings = 16, 3 // enough writes for a rollback and a second attempt
 	for _, test := range []struct {
 		name   string
-		policy sessiondb.OverLimit
+		policy rules.OverLimit
 		run    func(*crashedLogin)
 	}{
-		{"Alone", sessiondb.Refuse, (*crashedLogin).alone},
-		{"Retry", sessiondb.Refuse, (*crashedLogin).withRetry},
-		{"Logout", sessiondb.Refuse, (*crashedLogin).withLogout},
-		{"LogoutEverywhere", sessiondb.Refuse, (*crashedLogin).withLogoutEverywhere},
-		{"Limit", sessiondb.Refuse, (*crashedLogin).withRivalForTheLastPlace},
-		{"Eviction", sessiondb.DropOldest, (*crashedLogin).withEviction},
+		{"Alone", rules.Refuse, (*crashedLogin).alone},
+		{"Retry", rules.Refuse, (*crashedLogin).withRetry},
+		{"Logout", rules.Refuse, (*crashedLogin).withLogout},
+		{"LogoutEverywhere", rules.Refuse, (*crashedLogin).withLogoutEverywhere},
+		{"Limit", rules.Refuse, (*crashedLogin).withRivalForTheLastPlace},
+		{"Eviction", rules.DropOldest, (*crashedLogin).withEviction},
 	} {
 		for writes := range maxWrites + 1 {
 			t.Run(fmt.Sprintf("%s/%d", test.name, writes), func(t *testing.T) {

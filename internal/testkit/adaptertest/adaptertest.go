@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit/pair"
 	"klatch/session"
 )
@@ -60,7 +61,7 @@ func Run(t *testing.T, library Library, additional ...Overlap) {
 func (o Overlap) check(t *testing.T, library Library) {
 	var opts sessiondb.Options
 	if o.Strict {
-		opts.Settings.Conflict = sessiondb.Strict
+		opts.Settings.Conflict = rules.Strict
 	}
 	nodes := pair.NewWith(t, nil, opts)
 	b := &browser{t: t}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 )
 
 // Kind is a way to end a login.
@@ -95,7 +96,7 @@ func (k Kind) End(t testing.TB, m *sessiondb.Manager, l Login) {
 // Check returns an error unless the login's ID gives its user exactly if want is set.
 func (l Login) Check(m *sessiondb.Manager, want bool) error {
 	s, err := m.Load(context.Background(), l.ID, sessiondb.LoadOptions{Passive: true})
-	if err != nil && !errors.Is(err, sessiondb.ErrNotFound) {
+	if err != nil && !errors.Is(err, rules.ErrNotFound) {
 		return err
 	}
 	if got := err == nil && s.User() == l.User; got != want {

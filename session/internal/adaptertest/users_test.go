@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit/pair"
 	"klatch/session"
 )
@@ -190,7 +191,7 @@ func TestLogoutOfNamedUserIsFinal(t *testing.T) {
 		"a:load revoke a:destroy,flash=bye,save":            "flash:bye",
 		"a:load revoke a:destroy,save,user=ann,refused":     "",
 	} {
-		for _, conflict := range []sessiondb.Conflict{sessiondb.Merge, sessiondb.Strict} {
+		for _, conflict := range []rules.Conflict{rules.Merge, rules.Strict} {
 			for _, login := range []string{ann, unnamed} {
 				inLibraries(t, login+script, sessiondb.Settings{Conflict: conflict}, func(b *browser) {
 					b.run(login + script)
@@ -257,7 +258,7 @@ func TestSessionThatCannotBeBoundWorksAsBefore(t *testing.T) {
 		"a:-user,save":                     "cart:tea",
 		"a:load b:destroy a:renew,refused": "",
 	} {
-		inLibraries(t, script, sessiondb.Settings{MaxSessions: 1, OverLimit: sessiondb.Refuse}, func(b *browser) {
+		inLibraries(t, script, sessiondb.Settings{MaxSessions: 1, OverLimit: rules.Refuse}, func(b *browser) {
 			b.run(unnamed + "phone:user=ann,save " + script)
 			b.expect(want, "ann")
 		})

@@ -1,4 +1,4 @@
-package sessiondb
+package rules
 
 import (
 	"encoding/json"
@@ -10,7 +10,7 @@ import (
 	"klatch/proto"
 )
 
-// This file applies the rule in rules_validate.go to Go values, for libraries that store them in their own encoding.
+// This file applies the rule in validate.go to Go values, for libraries that store them in their own encoding.
 
 // DecodedSave is a save by a library that hides its reads and keeps all its values in one attribute, as scs does. Each
 // value counts as an attribute. Values are compared after decoding, because gob can encode equal maps differently.
@@ -30,7 +30,7 @@ type DecodedSave struct {
 
 // ValidateDecoded returns the keys that are to be stored as in save.Own, or deleted if that lacks them. It returns a
 // RaceError if nothing is to be stored. It writes and counts nothing, so it can run inside [Request.Change].
-func (m *Manager) ValidateDecoded(save DecodedSave) (keys []string, _ Result, err error) {
+func (r Rules) ValidateDecoded(save DecodedSave) (keys []string, _ Result, err error) {
 	standIns := standIns{}
 	snapshot := &Snapshot{
 		Attributes: standIns.attributes(save.Snapshot),
@@ -45,23 +45,23 @@ func (m *Manager) ValidateDecoded(save DecodedSave) (keys []string, _ Result, er
 		}
 	}
 	record := &proto.Session{Changed: save.Version, User: save.LatestUser, Attributes: standIns.attributes(save.Latest)}
-	records := chain{{Value: newRevision(proto.Key{}, record)}}
-	req := request{view: view(records[0]).state}
-	req.view.edit = made
+	records := Chain{{Value: NewRevision(proto.Key{}, record)}}
+	req := Proposal{View: NewView(records[0])}
+	req.View.edit = made
 	req.Request = Request{Snapshot: snapshot, Response: save.Response, Conflict: save.Conflict}
 
-	var v verdict
+	var v Verdict
 	switch {
 	case save.Lost != nil:
 		err = save.Lost
 	case save.Rotates:
 		req.User = save.OwnUser
 		req.Unbind = save.OwnUser == "" && save.LatestUser != ""
-		v, err = m.rules().validateTransition(&transition{request: req}, made, records, record, false)
+		v, err = r.validateTransition(&Transition{Proposal: req}, made, records, record, false)
 	default:
-		v, err = m.rules().validateSave(&req, made, records)
+		v, err = r.validateSave(&req, made, records)
 	}
-	return slices.Collect(maps.Keys(v.edit.changes)), v.Result, m.rules().lose(&req, err)
+	return slices.Collect(maps.Keys(v.edit.changes)), v.Result, r.Lose(&req, err)
 }
 
 // standIns has the distinct values of each key, of which a save has at most three. An attribute stands in for a value
@@ -69,28 +69,28 @@ func (m *Manager) ValidateDecoded(save DecodedSave) (keys []string, _ Result, er
 type standIns map[string][]any
 
 func (s standIns) attributes(values map[string]any) proto.Attributes {
-	attributes := make(map[string]Value, len(values))
+	attributes := make(map[string]proto.Attribute, len(values))
 	for key, value := range values {
 		index := slices.IndexFunc(s[key], func(known any) bool { return reflect.DeepEqual(known, value) })
 		if index < 0 {
 			index = len(s[key])
 			s[key] = append(s[key], value)
 		}
-		attributes[key] = Bytes(append([]byte{byte(index)}, key...))
+		attributes[key] = proto.Attribute{Kind: proto.Opaque, Data: append([]byte{byte(index)}, key...)}
 	}
 	return proto.Attributes{}.With(attributes, nil)
 }
 
-func (s standIns) outline(standIn Value) Value {
+func (s standIns) outline(standIn proto.Attribute) proto.Attribute {
 	index, key := standIn.Data[0], standIn.Data[1:]
 	return Outline(s[string(key)][index])
 }
 
 // Outline returns as much of a Go value as [Reads.ToJSON] needs. Maps and structs become objects, nil and false stay,
 // and anything else becomes true. json.Marshal would not do: it rejects a map[any]any, and skips some fields.
-func Outline(value any) Value {
+func Outline(value any) proto.Attribute {
 	text, _ := json.Marshal(outline(reflect.ValueOf(value), 0)) // objects, booleans and null cannot fail
-	return JSON(text)
+	return jsonValue(text)
 }
 
 func outline(value reflect.Value, depth int) any {

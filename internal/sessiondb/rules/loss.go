@@ -1,4 +1,4 @@
-package sessiondb
+package rules
 
 import (
 	"cmp"
@@ -11,12 +11,12 @@ import (
 //
 // A page polls for messages, and stamps the session. Meanwhile, Ann logs out in another tab. A stock store would serve
 // that page, and so does klatch: the stamp is dropped, and the response stands. An action is refused instead, because
-// its response would report a change that has not happened. The traces in testdata/lost-*.txt have examples.
+// its response would report a change that has not happened. The traces in ../testdata/lost-*.txt have examples.
 
-// lose returns the error for a request whose save has failed with cause. That is a RaceError if the request has lost a
+// Lose returns the error for a request whose save has failed with cause. That is a RaceError if the request has lost a
 // race, or ErrOutdated if the decision needs the rest of its snapshot. Any other cause, such as an outage, is returned
 // as it is.
-func (r rules) lose(req *request, cause error) error {
+func (r Rules) Lose(req *Proposal, cause error) error {
 	lost := req.refusal(cause)
 	if lost == nil {
 		return cause
@@ -36,7 +36,7 @@ func (r rules) lose(req *request, cause error) error {
 	if err != nil {
 		return lost
 	}
-	c := newComparison(r.settings, snapshot, made, loaded)
+	c := newComparison(r.Settings, snapshot, made, loaded)
 	locked := errors.Is(cause, ErrLocked)
 	switch {
 	case !req.Response.safe(), c.hasDelta():
@@ -47,16 +47,16 @@ func (r rules) lose(req *request, cause error) error {
 		return lost
 	}
 	lost.Outcome = Dropped
-	lost.unlisted = len(c.modified) == 0
+	lost.Unlisted = len(c.modified) == 0
 	if locked {
 		lost.Attribute = c.firstModified()
-		lost.unlisted = lost.unlisted || r.settings.polls(req.Wait) // the client will try again, and wait
+		lost.Unlisted = lost.Unlisted || r.Settings.Polls(req.Wait) // the client will try again, and wait
 	}
 	return lost
 }
 
 // refusal returns the error that refuses the request, or nil unless cause is a lost race that nobody has judged yet.
-func (req *request) refusal(cause error) *RaceError {
+func (req *Proposal) refusal(cause error) *RaceError {
 	if _, judged := errors.AsType[*RaceError](cause); judged || cause == nil {
 		return nil
 	}
@@ -69,7 +69,7 @@ func (req *request) refusal(cause error) *RaceError {
 	case req.Response == Response{}:
 		return nil // without a web request, the session may have been gone all along
 	case errors.Is(cause, ErrLocked):
-		lost.unlisted = true // Stats.LeasesRefused counts it
+		lost.Unlisted = true // Stats.LeasesRefused counts it
 	case errors.Is(cause, ErrCorrupt):
 		return nil
 	case !errors.Is(cause, ErrGone) && !errors.Is(cause, ErrNotFound):
@@ -80,40 +80,40 @@ func (req *request) refusal(cause error) *RaceError {
 
 // mayBeServed reports whether a request that has lost may keep its response, as far as is known without its status and
 // its changes.
-func (r rules) mayBeServed(req *request, cause error) bool {
+func (r Rules) mayBeServed(req *Proposal, cause error) bool {
 	if conflict, ok := errors.AsType[*ConflictError](cause); ok && !conflict.afterLogin {
 		return false // validateSave has already dropped what it could
 	}
-	logsIn := req.view.base != nil && req.completesLogin(req.view.base.Value)
-	strict := cmp.Or(req.Conflict, r.settings.Conflict) == Strict
+	logsIn := !req.View.IsNew() && req.completesLogin(req.View.Base.Value)
+	strict := cmp.Or(req.Conflict, r.Settings.Conflict) == Strict
 	return req.Response.hasSafeMethod() && !logsIn && !req.holdsLock() && !strict
 }
 
 // hasEnded reports whether cause means that the session no longer exists, under any ID.
 func hasEnded(cause error) bool {
-	goesOn := errors.Is(cause, ErrReplaced) || errors.Is(cause, errUserChanged)
+	goesOn := errors.Is(cause, ErrReplaced) || errors.Is(cause, ErrUserChanged)
 	return !goesOn && (errors.Is(cause, ErrGone) || errors.Is(cause, ErrNotFound))
 }
 
-// lose is like rules.lose for a login, a rotation or a logout, none of which can be dropped.
-func (t *transition) lose(cause error) error {
+// Lose is like rules.lose for a login, a rotation or a logout, none of which can be dropped.
+func (t *Transition) Lose(cause error) error {
 	if lost := t.refusal(cause); lost != nil {
 		return lost
 	}
 	return cause
 }
 
-// unbindsUser reports whether t is the logout of a user whom the session has, or whom the request has read from it.
-func (t *transition) unbindsUser() bool {
-	hasUser := t.view.base != nil && t.view.base.Value.User != "" // a late request does not see that user
-	return t.Unbind && (hasUser || t.view.record.User != "" || !t.view.origin.hasUser(""))
+// UnbindsUser reports whether t is the logout of a user whom the session has, or whom the request has read from it.
+func (t *Transition) UnbindsUser() bool {
+	hasUser := !t.View.IsNew() && t.View.Base.Value.User != "" // a late request does not see that user
+	return t.Unbind && (hasUser || t.View.Record.User != "" || !t.View.Origin.hasUser(""))
 }
 
-// mustEndSession reports whether t is a logout that has to end the session, because unbinding its user has failed with
+// MustEndSession reports whether t is a logout that has to end the session, because unbinding its user has failed with
 // err. A thief could otherwise keep Ann logged in, by holding the session's lock or by rotating its ID.
-func (t *transition) mustEndSession(err error) bool {
+func (t *Transition) MustEndSession(err error) bool {
 	if conflict, ok := errors.AsType[*ConflictError](err); ok && conflict.Precondition {
 		return false
 	}
-	return t.unbindsUser() && err != nil && !errors.Is(err, ErrOutdated) && !errors.Is(err, ErrInvalid)
+	return t.UnbindsUser() && err != nil && !errors.Is(err, ErrOutdated) && !errors.Is(err, ErrInvalid)
 }

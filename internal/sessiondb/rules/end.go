@@ -1,10 +1,9 @@
-package sessiondb
+package rules
 
 import (
 	"time"
 
 	"klatch/proto"
-	"klatch/store"
 )
 
 // This file holds the rules for the end of a session.
@@ -16,68 +15,83 @@ import (
 // retryWindow is how long a client may repeat a create or a login for which it has supplied the secret.
 const retryWindow = 10 * time.Minute
 
-// deletion is a request to end a session.
-type deletion struct {
-	DeleteOptions
-	began  proto.Version
-	evicts bool // its user has too many sessions
+// DeleteOptions configures sessiondb.Manager.DeleteWith.
+type DeleteOptions struct {
+	// Proof is the sessiondb.Session.Proof of the request's earlier read. If the ID has been rotated since that read,
+	// the session is deleted under its new ID.
+	Proof string
+	// IfMatch, unless zero, is the required version. A session at another version results in a ConflictError, and a
+	// missing session in ErrNotFound.
+	IfMatch proto.Version
+	// Handled means that the caller does the work of the session's listener itself. If there is a listener, the session
+	// is queued as that caller's sessiondb.Claim. All callers but the one that ends it get ErrNotFound.
+	Handled bool
+	// Lease is the caller's lock token, if it has one. It affects only Deleted.Intact.
+	Lease proto.Version
 }
 
-// delete ends a session. If the ID was rotated after the request began, delete ends the last successor. A request that
+// Deletion is a request to end a session.
+type Deletion struct {
+	DeleteOptions
+	Began  proto.Version
+	Evicts bool // its user has too many sessions
+}
+
+// Delete ends a session. If the ID was rotated after the request began, delete ends the last successor. A request that
 // began after the rotation could be an attacker's, and ends only the alias.
-func (r commonRules) delete(read fetched, d deletion) (plan, error) {
-	own := read.chain[0]
-	target := read.chain.last()
-	by := parseOrigin(d.Proof)
-	early := accessTo(own.Value, d.began, d.Proof) != mayRead || by.predatesUserOf(own.Value)
+func (r Common) Delete(read Fetched, d Deletion) (Plan, error) {
+	own := read.Chain[0]
+	target := read.Chain.Last()
+	by := ParseOrigin(d.Proof)
+	early := AccessTo(own.Value, d.Began, d.Proof) != MayRead || by.predatesUserOf(own.Value)
 	if !early {
 		target = own
 	}
-	if target.Value.isTombstone() && early && d.Proof != "" {
+	if target.Value.IsTombstone() && early && d.Proof != "" {
 		return r.deleteAgain(target, by), nil
 	}
-	if target.Value.isTombstone() {
-		return plan{unchanged: target, repeated: true}, nil
+	if target.Value.IsTombstone() {
+		return Plan{Unchanged: target, Repeated: true}, nil
 	}
 	if err := checkVersion(own.Value.Session, d.IfMatch); err != nil {
-		return plan{}, err
+		return Plan{}, err
 	}
 	// A thief could keep a stolen session alive by saving so often that the logout loses every compare-and-swap. So a
 	// starved logout writes unconditionally.
-	if read.starved && d.IfMatch == 0 {
-		target = &storedRevision{Value: target.Value, CAS: store.Any}
+	if read.Starved && d.IfMatch == 0 {
+		target = Stored{Value: target.Value}
 		by = origin{} // the write may replace another request's tombstone, so this request may not undo it
 	}
-	p := plan{quiet: true} // Manager.delete waits for the peers itself
+	p := Plan{Quiet: true} // Manager.delete waits for the peers itself
 	lease := own.Value.Lease
-	p.intact = own.Value.isLive() && !read.starved && (lease == nil || lease.Token == d.Lease)
+	p.Intact = own.Value.IsLive() && !read.Starved && (lease == nil || lease.Token == d.Lease)
 	tombstone := r.logoutTombstone(target.Value, by)
 	if d.Handled && tombstone.Notice != nil {
 		tombstone.Notice.Claimed = r.nextClaim(0)
-		p.receipt = newRevision(target.Value.key, tombstone).receipt()
+		p.Receipt = NewRevision(target.Value.Key, tombstone).Receipt()
 	}
 	r.end(&p, target, tombstone, proto.Destroyed)
 	return p, nil
 }
 
 // deleteAgain notes the logout of a request whose session has already ended, so that no other request can undo it.
-func (r commonRules) deleteAgain(entry *storedRevision, by origin) plan {
+func (r Common) deleteAgain(entry Stored, by origin) Plan {
 	first := entry.Value.DeletedBy
 	if first == by.deleter() || first == otherRequests {
-		return plan{unchanged: entry, repeated: true}
+		return Plan{Unchanged: entry, Repeated: true}
 	}
-	next := r.nextRecord(entry)
+	next := r.NextRecord(entry.Value)
 	next.DeletedBy = otherRequests
 	if first == 0 {
 		next.DeletedBy = by.deleter()
 	}
-	p := r.replace(entry, next)
-	p.repeated = true
+	p := r.Replace(entry, next)
+	p.Repeated = true
 	return p
 }
 
 // logoutTombstone is like tombstone for a request's logout.
-func (r commonRules) logoutTombstone(last *revision, by origin) *proto.Session {
+func (r Common) logoutTombstone(last *Revision, by origin) *proto.Session {
 	tombstone := r.tombstone(last)
 	tombstone.DeletedBy = by.deleter()
 	// No request may undo the logout of an alias. If Ann logs out of the successor with Unbind, the only sign of that
@@ -89,9 +103,9 @@ func (r commonRules) logoutTombstone(last *revision, by origin) *proto.Session {
 	return tombstone
 }
 
-// reap ends a session that a read has found invalid: it has expired, LogoutAll has ended its epoch, or its user has
+// Reap ends a session that a read has found invalid: it has expired, LogoutAll has ended its epoch, or its user has
 // revoked it. revoker is the user's record in the last case, and otherwise nil. Whichever happened first is the cause.
-func (r commonRules) reap(entry *storedRevision, revoker *userRecord, epoch proto.Version) (p plan, cause proto.Cause) {
+func (r Common) Reap(entry Stored, revoker *User, epoch proto.Version) (p Plan, cause proto.Cause) {
 	last := entry.Value
 	tombstone := r.tombstone(last)
 	end := tombstone.End
@@ -99,16 +113,16 @@ func (r commonRules) reap(entry *storedRevision, revoker *userRecord, epoch prot
 	if loggedOut {
 		end.At = min(end.At, epoch)
 	}
-	deadline, _ := last.deadline()
+	deadline, _ := last.Deadline()
 	expiredAt := max(proto.VersionAt(deadline), last.Changed) // a save may have set a deadline in the past
-	expiredBefore := func(at proto.Version) bool { return last.Expired(r.earliest) && expiredAt < at }
+	expiredBefore := func(at proto.Version) bool { return last.Expired(r.Earliest) && expiredAt < at }
 	var revokedAt proto.Version
 	if revoker != nil {
 		revokedAt = proto.Version(revoker.revocation(last.Application.String()).Epoch)
 	}
 	revoked := revoker != nil && !expiredBefore(revokedAt)
-	if revoked && revoker.lost { // a missing user's record may simply have expired along with the session
-		revoked = !last.Expired(r.earliest)
+	if revoked && revoker.Lost { // a missing user's record may simply have expired along with the session
+		revoked = !last.Expired(r.Earliest)
 	}
 	cause = proto.Destroyed
 	switch {
@@ -122,14 +136,21 @@ func (r commonRules) reap(entry *storedRevision, revoker *userRecord, epoch prot
 		cause = proto.Expired
 		end.At = expiredAt
 	}
-	p.quiet = true // the peers already reject the session
+	p.Quiet = true // the peers already reject the session
 	r.end(&p, entry, tombstone, cause)
 	return p, cause
 }
 
+// Abandon returns the write of a tombstone for an ID whose session may or may not have been created. It has no Base.
+func (r Common) Abandon(key proto.Key, nonce uint64) Write {
+	tombstone := r.tombstone(NewRevision(key, &proto.Session{Created: r.Now, LastAccess: r.Now, Nonce: nonce}))
+	r.stamp(tombstone)
+	return r.newWrite(key, Stored{}, tombstone)
+}
+
 // tombstone returns the record that ends the ID of last now.
-func (r commonRules) tombstone(last *revision) *proto.Session {
-	end := proto.End{At: moment(r.clock.Next(0), r.shared)}
+func (r Common) tombstone(last *Revision) *proto.Session {
+	end := proto.End{At: Moment(r.Clock.Next(0), r.Shared)}
 	tombstone := &proto.Session{
 		Version: last.Version, Writes: last.Session.Writes, Changed: last.Changed,
 		Created: last.Created, LastAccess: last.LastAccess, LoginAge: last.LoginAge,
@@ -145,35 +166,35 @@ func (r commonRules) tombstone(last *revision) *proto.Session {
 	if last.Grace != nil {
 		tombstone.Grace = &proto.Grace{Cleared: true}
 	}
-	if !last.isLive() {
+	if !last.IsLive() {
 		end = *last.End
 	}
 	end.Deleted = true
-	if last.listened() {
+	if last.HasListener() {
 		keepState(tombstone, last)
 		tombstone.Route = last.Route
-		queued := max(end.At, proto.VersionAt(r.now))
-		tombstone.Notice = &proto.Notice{Session: last.key.ID, User: last.User, Queued: queued}
+		queued := max(end.At, proto.VersionAt(r.Now))
+		tombstone.Notice = &proto.Notice{Session: last.Key.ID, User: last.User, Queued: queued}
 	}
 	return tombstone
 }
 
 // keepState makes a tombstone keep what a listener or a login needs of its session.
-func keepState(tombstone *proto.Session, last *revision) {
+func keepState(tombstone *proto.Session, last *Revision) {
 	tombstone.Attributes = last.Attributes
 	tombstone.Idle, tombstone.Absolute = last.Idle, last.Absolute
 	tombstone.Listener = last.Listener
 }
 
 // end replaces entry with a tombstone. Every session ends here, unless the store is full or expires it first.
-func (r commonRules) end(p *plan, entry *storedRevision, tombstone *proto.Session, cause proto.Cause) {
+func (r Common) end(p *Plan, entry Stored, tombstone *proto.Session, cause proto.Cause) {
 	r.stamp(tombstone)
-	write := r.newWrite(entry.Value.key, entry, tombstone, entry.Value.endEvent(cause))
+	write := r.newWrite(entry.Value.Key, entry, tombstone, entry.Value.EndEvent(cause))
 	r.put(p, write)
 	alreadyDue := cause == proto.Expired && entry.Value.RemindedUntil != 0
 	if tombstone.Notice != nil && !alreadyDue {
 		early := r.reminderOf(write.Value)
-		early.optional = true
-		p.reminders = append(p.reminders, early)
+		early.Optional = true
+		p.Reminders = append(p.Reminders, early)
 	}
 }

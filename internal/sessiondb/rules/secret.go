@@ -1,10 +1,8 @@
-package sessiondb
+package rules
 
 import (
-	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base64"
-	"encoding/binary"
 	"strconv"
 	"strings"
 )
@@ -15,22 +13,15 @@ import (
 type Secret string
 
 const (
-	idBytes = 20 // length of IDs and secrets (160 bits)
+	IDBytes = 20 // length of IDs and secrets (160 bits)
 	idChars = 27 // their length in base64url
 )
-
-// newSecret returns a random secret.
-func newSecret() Secret {
-	var raw [idBytes]byte
-	rand.Read(raw[:]) // never fails
-	return Secret(base64.RawURLEncoding.EncodeToString(raw[:]))
-}
 
 // ID returns the session ID: the first 160 bits of the secret's SHA-256 hash, in base64url.
 func (s Secret) ID() string {
 	sum := sha256.Sum256([]byte(s))
 	var id [idChars]byte
-	base64.RawURLEncoding.Encode(id[:], sum[:idBytes])
+	base64.RawURLEncoding.Encode(id[:], sum[:IDBytes])
 	return string(id[:])
 }
 
@@ -84,8 +75,11 @@ var idLetter = func() (table [256]bool) {
 	return table
 }()
 
-func newNonce() uint64 {
-	var raw [8]byte
-	rand.Read(raw[:]) // never fails
-	return binary.BigEndian.Uint64(raw[:])
+// ShortIDChars is the length of a session ID in the console's lists. That is 72 random bits, so it is unique too.
+const ShortIDChars = 12
+
+// ParseShortID returns the start of a session ID that an operator has copied from the console, without its ellipsis.
+func ParseShortID(text string) (prefix string, ok bool) {
+	prefix = strings.TrimRight(text, ".…")
+	return prefix, len(prefix) == ShortIDChars && isBase64URL(prefix)
 }

@@ -1,4 +1,4 @@
-package sessiondb
+package rules
 
 import (
 	"cmp"
@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"maps"
 	"slices"
+	"time"
 
 	"klatch/proto"
 )
@@ -34,7 +35,7 @@ func DigestsOf(attributes proto.Attributes) Digests {
 }
 
 // DigestOf returns the digest of an attribute, or "" if it does not exist.
-func DigestOf(v Value, exists bool) string {
+func DigestOf(v proto.Attribute, exists bool) string {
 	if !exists {
 		return ""
 	}
@@ -46,16 +47,16 @@ func DigestOf(v Value, exists bool) string {
 
 // checkStrict returns a ConflictError if the request is [Strict], and made overwrites an attribute of latest that has
 // changed since the request read it. It is for requests without a snapshot.
-func (r rules) checkStrict(req *request, made edit, latest *proto.Session) error {
+func (r Rules) checkStrict(req *Proposal, made edit, latest *proto.Session) error {
 	seen := req.Seen
 	switch {
 	case req.Conflict == Merge:
 		return nil
 	case seen != nil:
-	case cmp.Or(req.Conflict, r.settings.Conflict) == Merge, latest.Changed == req.view.record.Changed:
+	case cmp.Or(req.Conflict, r.Settings.Conflict) == Merge, latest.Changed == req.View.Record.Changed:
 		return nil
 	default:
-		seen = DigestsOf(req.view.record.Attributes)
+		seen = DigestsOf(req.View.Record.Attributes)
 	}
 	var overwritten []string
 	for name, change := range made.changes {
@@ -79,18 +80,18 @@ func (r rules) checkStrict(req *request, made edit, latest *proto.Session) error
 }
 
 // lostIn reports whether the request writes under a lease that record no longer has.
-func (l heldLease) lostIn(record *proto.Session) bool {
-	return l.token != 0 && (record.Lease == nil || record.Lease.Token != l.token)
+func (l HeldLease) lostIn(record *proto.Session) bool {
+	return l.Token != 0 && (record.Lease == nil || record.Lease.Token != l.Token)
 }
 
 // checkLease returns an error if the lease in next forbids the change. It clears a lapsed lease from next, so that its
 // former holder can no longer save.
-func checkLease(next *proto.Session, under heldLease, read fetched) error {
+func checkLease(next *proto.Session, under HeldLease, read Fetched) error {
 	switch lease := next.Lease; {
 	case under.lostIn(next):
 		return ErrLockLost
-	case under.token != 0, lease == nil:
-	case read.leaseLapsed:
+	case under.Token != 0, lease == nil:
+	case read.LeaseLapsed:
 		next.Lease = nil
 	default:
 		return ErrLocked
@@ -98,24 +99,24 @@ func checkLease(next *proto.Session, under heldLease, read fetched) error {
 	return nil
 }
 
-// passLease hands the lease in next to node, or releases it if node is zero. A direct handoff saves the write that the
+// PassLease hands the lease in next to node, or releases it if node is zero. A direct handoff saves the write that the
 // peer would need to acquire it.
-func (r rules) passLease(next *proto.Session, node proto.Sender) {
+func (r Rules) PassLease(next *proto.Session, node proto.Sender) {
 	next.Lease = nil
 	if node.Incarnation == 0 {
 		return
 	}
 	next.Lease = &proto.Lease{
-		Token: next.Version, Holder: node.Node, Writer: node.Incarnation, TTL: ownLease, Renewed: next.Version,
+		Token: next.Version, Holder: node.Node, Writer: node.Incarnation, TTL: OwnLease, Renewed: next.Version,
 	}
-	if r.settings.Sticky && node.Node != "" {
+	if r.Settings.Sticky && node.Node != "" {
 		next.Route = node.Node
 	}
 }
 
-// leaseNotification returns the notification for a write that changed only the lease. had is the previous lease, or
+// LeaseNotification returns the notification for a write that changed only the lease. had is the previous lease, or
 // nil.
-func leaseNotification(key proto.Key, had *proto.Lease, written *proto.Session) proto.Notification {
+func LeaseNotification(key proto.Key, had *proto.Lease, written *proto.Session) proto.Notification {
 	notification := proto.LeaseFreed{Key: key, Version: written.Changed}
 	switch lease := written.Lease; {
 	case lease == nil:
@@ -127,3 +128,15 @@ func leaseNotification(key proto.Key, had *proto.Lease, written *proto.Session) 
 	}
 	return notification
 }
+
+// HeldLease identifies the lease under which a record is written. If release is set, the write also releases it.
+type HeldLease struct {
+	Token      proto.Version // zero for none
+	Release    bool
+	NextHolder proto.Sender // the node to hand the lease to, if any
+}
+
+// OwnLease is the TTL of a lease that a node holds for its own requests. A node that loses contact with a peer
+// starts revalidating its cache entries after three seconds. With a shorter TTL, a request could proceed under a
+// lease that another node has taken over.
+const OwnLease = 3 * time.Second

@@ -1,4 +1,4 @@
-package sessiondb
+package rules
 
 import (
 	"cmp"
@@ -23,10 +23,10 @@ import (
 //  3. Otherwise it writes nothing. It is refused, or its changes are dropped; see comparison.mayDrop.
 //
 // Independent attributes and a client's bookkeeping are exempt. Spring Session has a rule of its own, which is in
-// rules_attribute.go. The traces in testdata/overlap-*.txt have examples.
+// attribute.go. The traces in ../testdata/overlap-*.txt have examples.
 
-// verdict is the result of validating a request's changes.
-type verdict struct {
+// Verdict is the result of validating a request's changes.
+type Verdict struct {
 	Result
 	edit    edit // what to apply to the latest records
 	current bool // the snapshot was at the latest version
@@ -35,7 +35,7 @@ type verdict struct {
 }
 
 // note sets v.Next once the save's versions are known: that of the request's own record, and that of the live session.
-func (v *verdict) note(own, live proto.Version) {
+func (v *Verdict) note(own, live proto.Version) {
 	if v.current {
 		v.Next.Version = own
 	}
@@ -59,9 +59,9 @@ func Repeated() Result { return Result{Next: Position{Saved: unknownVersion}} }
 func (r Result) IsRepeated() bool { return r.Next == Position{Saved: unknownVersion} }
 
 // validateSave decides what becomes of made, the changes of a request that keeps its session's ID and user.
-func (r rules) validateSave(req *request, made edit, records chain) (verdict, error) {
+func (r Rules) validateSave(req *Proposal, made edit, records Chain) (Verdict, error) {
 	own := records[0].Value
-	v, c, err := r.compare(req, made, own.Session, own.isLive())
+	v, c, err := r.compare(req, made, own.Session, own.IsLive())
 	if c == nil {
 		return v, err
 	}
@@ -85,7 +85,7 @@ func (r rules) validateSave(req *request, made edit, records chain) (verdict, er
 		return v, c.refusal(attribute)
 	}
 	// A request that began before a login never wins, because it may be an attacker's.
-	mayWin := own.isLive() && (c.Reads.Unknown || req.completesLogin(own) || c.coversChanged())
+	mayWin := own.IsLive() && (c.Reads.Unknown || req.completesLogin(own) || c.coversChanged())
 	mayWin = mayWin && !c.undoesRemoval(own.Attributes)
 	// A slow page reprices the cart that a locked checkout has emptied. Its win would undo the checkout.
 	predatesLock := c.Version < own.LockedChange && !req.completesLogin(own)
@@ -104,7 +104,7 @@ func (r rules) validateSave(req *request, made edit, records chain) (verdict, er
 		if !c.modified[attribute] { // a page that shows the cart and stamps the time has lost the stamp
 			v.Attribute = c.firstModified()
 		}
-		v.edit = edit{changes: c.made.changes.filter(r.settings.isIndependent)}
+		v.edit = edit{changes: c.made.changes.filter(r.Settings.IsIndependent)}
 		v.behind = true
 	default:
 		return v, c.refusal(attribute)
@@ -114,24 +114,24 @@ func (r rules) validateSave(req *request, made edit, records chain) (verdict, er
 
 // validateTransition is like validateSave for a login, a rotation or a logout, whose result continues from inherited.
 // None of these can be dropped. Outside case 1, they continue from their own snapshot instead, as on a stock store.
-func (r rules) validateTransition(
-	t *transition, made edit, old chain, inherited *proto.Session, startsOver bool,
-) (verdict, error) {
+func (r Rules) validateTransition(
+	t *Transition, made edit, old Chain, inherited *proto.Session, startsOver bool,
+) (Verdict, error) {
 	current := t.isCurrent(old) && !startsOver
 	_, hasSnapshot := t.snapshot()
 	// With Change, the view may be newer than what the application has read. Only Seen can then reveal a conflict.
 	unchecked := !hasSnapshot && (!current || t.Seen == nil)
 	// An API call whose cookie has been forgotten has a new view, but its snapshot is still that of the old session.
-	inheritsNothing := startsOver || t.view.base == nil
+	inheritsNothing := startsOver || t.View.IsNew()
 	if unchecked || (inheritsNothing && t.switchesUser(old)) {
-		return verdict{edit: made, wrote: true}, nil
+		return Verdict{edit: made, wrote: true}, nil
 	}
-	v, c, err := r.compare(&t.request, made, inherited, current)
-	v.wrote = v.wrote || t.inPlace
+	v, c, err := r.compare(&t.Proposal, made, inherited, current)
+	v.wrote = v.wrote || t.InPlace
 	if c == nil {
 		return v, err
 	}
-	logsOut := t.logsOut() && inherited.User != ""
+	logsOut := t.LogsOut() && inherited.User != ""
 	c.strict = c.strict && current && !logsOut
 	attribute, conflicts := c.conflict()
 	if !conflicts {
@@ -143,7 +143,7 @@ func (r rules) validateTransition(
 	if len(old) > 1 {
 		// A login form was submitted twice. The first login may have emptied the alias, but what it has carried over to
 		// its new session has not been removed.
-		undoes = undoes && c.undoesRemoval(old.last().Value.Attributes)
+		undoes = undoes && c.undoesRemoval(old.Last().Value.Attributes)
 	}
 	undoes = undoes || (current && c.erasesAttribute(inherited))
 	if c.strict || (undoes && !mayUndo) {
@@ -157,9 +157,15 @@ func (r rules) validateTransition(
 	return v, nil
 }
 
-// checkMerges returns a ConflictError unless the request's view is in case 1 with respect to the live session.
-func (r rules) checkMerges(req *request, latest *proto.Session) error {
-	_, c, err := r.compare(req, req.view.edit, latest, true)
+// ValidateLock is like validateSave for the unsaved changes of a request that has just locked its session.
+func (r Rules) ValidateLock(req *Proposal, locked Stored) (Verdict, error) {
+	v, err := r.validateSave(req, req.View.edit, Chain{locked})
+	return v, r.Lose(req, err)
+}
+
+// CheckMerges returns a ConflictError unless the request's view is in case 1 with respect to the live session.
+func (r Rules) CheckMerges(view View, latest *proto.Session) error {
+	_, c, err := r.compare(&Proposal{View: view}, view.edit, latest, true)
 	if c == nil {
 		return err
 	}
@@ -171,32 +177,32 @@ func (r rules) checkMerges(req *request, latest *proto.Session) error {
 
 // compare begins a validation. It returns no comparison if the verdict is already final, as it is for an uncontended
 // request. live is set if latest is the live session, so that its version stands for its attributes.
-func (r rules) compare(req *request, made edit, latest *proto.Session, live bool) (verdict, *comparison, error) {
+func (r Rules) compare(req *Proposal, made edit, latest *proto.Session, live bool) (Verdict, *comparison, error) {
 	snapshot, ok := req.snapshot()
 	if !ok {
-		return verdict{edit: made}, nil, r.checkStrict(req, made, latest)
+		return Verdict{edit: made}, nil, r.checkStrict(req, made, latest)
 	}
-	v := verdict{Result: Result{Next: snapshot.Position}, edit: made, wrote: made.cleared}
+	v := Verdict{Result: Result{Next: snapshot.Position}, edit: made, wrote: made.cleared}
 	for name := range made.changes {
-		v.wrote = v.wrote || !snapshot.exempts(name, r.settings)
+		v.wrote = v.wrote || !snapshot.exempts(name, r.Settings)
 	}
 	switch {
 	case live && snapshot.Version == latest.Changed:
 		v.current = true
 		return v, nil, nil
 	case live && snapshot.VersionOnly && snapshot.Version < latest.Changed:
-		return v, nil, errOvertaken
+		return v, nil, ErrOvertaken
 	case snapshot.VersionOnly:
 		return v, nil, ErrOutdated
 	}
-	c := newComparison(r.settings, snapshot, made, latest)
-	c.strict = cmp.Or(req.Conflict, r.settings.Conflict) == Strict
+	c := newComparison(r.Settings, snapshot, made, latest)
+	c.strict = cmp.Or(req.Conflict, r.Settings.Conflict) == Strict
 	return v, c, nil
 }
 
 // exempts reports whether an attribute takes no part in conflicts.
 func (s *Snapshot) exempts(name string, settings *Settings) bool {
-	return settings.isIndependent(name) || slices.Contains(s.Bookkeeping, name)
+	return settings.IsIndependent(name) || slices.Contains(s.Bookkeeping, name)
 }
 
 // comparison relates a request's snapshot and changes to what other requests have stored since.
@@ -234,7 +240,7 @@ func newComparison(settings *Settings, snapshot Snapshot, made edit, latest *pro
 	}
 	// connect-flash assigns its empty list on every page. That must not erase a message that was added meanwhile.
 	c.made.changes = made.changes.filter(func(name string) bool {
-		return differs[name] || made.cleared || !settings.isIndependent(name)
+		return differs[name] || made.cleared || !settings.IsIndependent(name)
 	})
 	c.addRecord(latest)
 	return c

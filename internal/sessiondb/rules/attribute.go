@@ -1,4 +1,4 @@
-package sessiondb
+package rules
 
 import (
 	"slices"
@@ -18,13 +18,13 @@ import (
 
 // mergesByAttribute reports whether the rule applies to a save of own. Across a login or rotation, reads are validated
 // as for any framework, because one of the requests may be an attacker's.
-func (c *comparison) mergesByAttribute(req *request, own *revision) bool {
-	acrossLogin := !own.isLive() || req.completesLogin(own)
+func (c *comparison) mergesByAttribute(req *Proposal, own *Revision) bool {
+	acrossLogin := !own.IsLive() || req.completesLogin(own)
 	return c.ByAttribute && !c.strict && !c.made.cleared && !acrossLogin
 }
 
 // validateByAttribute completes v for a save that another request has overtaken.
-func (c *comparison) validateByAttribute(v verdict, response Response) (verdict, error) {
+func (c *comparison) validateByAttribute(v Verdict, response Response) (Verdict, error) {
 	v.edit = c.made
 	// The values are not compared. Two requests that each spend the last credit write the same one.
 	contested := slices.DeleteFunc(c.made.changes.names(), func(name string) bool { return !c.changed[name] })

@@ -1,4 +1,4 @@
-package sessiondb
+package rules
 
 import (
 	"cmp"
@@ -8,38 +8,36 @@ import (
 	"slices"
 	"strings"
 
-	"klatch/internal/record"
 	"klatch/internal/sessiondb/races"
 	"klatch/proto"
 )
 
 // Package klatch/session exports and documents these errors.
 var (
-	ErrNotFound       = errors.New("session not found")
-	ErrGone           = errors.New("session expired or deleted")
-	ErrReplaced       = fmt.Errorf("%w: a concurrent request replaced its ID", ErrGone)
-	ErrLoggedOut      = fmt.Errorf("%w: a concurrent request logged the user out", ErrGone)
-	ErrConflict       = errors.New("session write conflict")
-	ErrTooLarge       = errors.New("session too large")
-	ErrInvalid        = errors.New("invalid session")
-	ErrOutcomeUnknown = record.ErrOutcomeUnknown
-	ErrLocked         = errors.New("session locked by another request")
-	ErrLockLost       = errors.New("session lock lost")
-	ErrTooMany        = errors.New("too many sessions for this user")
+	ErrNotFound  = errors.New("session not found")
+	ErrGone      = errors.New("session expired or deleted")
+	ErrReplaced  = fmt.Errorf("%w: a concurrent request replaced its ID", ErrGone)
+	ErrLoggedOut = fmt.Errorf("%w: a concurrent request logged the user out", ErrGone)
+	ErrConflict  = errors.New("session write conflict")
+	ErrTooLarge  = errors.New("session too large")
+	ErrInvalid   = errors.New("invalid session")
+	ErrLocked    = errors.New("session locked by another request")
+	ErrLockLost  = errors.New("session lock lost")
+	ErrTooMany   = errors.New("too many sessions for this user")
 )
 
 var (
 	// ErrExists means that a supplied secret belongs to another session, or to one that has recently ended.
 	ErrExists = fmt.Errorf("%w: the secret has been used before", ErrConflict)
-	// ErrEnded is the ErrExists for a session that has ended. The time is retryWindow plus ttlSlack.
+	// ErrEnded is the ErrExists for a session that has ended. The time is retryWindow plus TTLSlack.
 	ErrEnded = fmt.Errorf("%w, by a session that has ended: to keep logouts final, it is refused for up to eleven "+
 		"minutes; keep data whose IDs are reused on the Redis port", ErrExists)
 	// ErrOutdated means that a save has named only the version of its [Snapshot], and must be repeated with the rest.
 	ErrOutdated = fmt.Errorf("%w: the snapshot is outdated", ErrConflict)
-	// errOvertaken is ErrOutdated for a snapshot that is older than a known revision. A cached revision proves that.
-	errOvertaken = fmt.Errorf("%w", ErrOutdated)
-	// errUserChanged is ErrGone for a session that lives on, after another request has changed its user in place.
-	errUserChanged = fmt.Errorf("%w", ErrGone)
+	// ErrOvertaken is ErrOutdated for a snapshot that is older than a known revision. A cached revision proves that.
+	ErrOvertaken = fmt.Errorf("%w", ErrOutdated)
+	// ErrUserChanged is ErrGone for a session that lives on, after another request has changed its user in place.
+	ErrUserChanged = fmt.Errorf("%w", ErrGone)
 	// ErrNotFresh means that a request tried to bind a user to a secret that it has not issued itself.
 	ErrNotFresh = fmt.Errorf("%w: a login needs a new secret", ErrConflict)
 )
@@ -47,14 +45,6 @@ var (
 // ErrCorrupt means that a session's stored record cannot be decoded. It wraps ErrNotFound, so the visitor gets a new
 // session. Deleting the session removes the record.
 var ErrCorrupt = fmt.Errorf("%w: the stored record is corrupt", ErrNotFound)
-
-// goneIfNotFound converts ErrNotFound to ErrGone, for a session that the caller has already loaded.
-func goneIfNotFound(err error) error {
-	if errors.Is(err, ErrNotFound) {
-		return ErrGone
-	}
-	return err
-}
 
 // maxNamedAttributes is the number of attributes that ErrTooLarge names.
 const maxNamedAttributes = 3
@@ -99,12 +89,12 @@ func (e *ConflictError) Error() string {
 func (e *ConflictError) Unwrap() error { return ErrConflict }
 
 // RaceError is returned by a save that has lost a race with another request, and has stored none of its changes. Its
-// Outcome is Refused, Dropped or Ended; see rules_loss.go.
+// Outcome is Refused, Dropped or Ended; see loss.go.
 type RaceError struct {
 	Result
 	Cause error // such as a ConflictError, ErrGone or ErrLocked
 
-	unlisted bool // it does not belong in the list of conflicts
+	Unlisted bool // it does not belong in the list of conflicts
 }
 
 func (e *RaceError) Error() string { return e.Cause.Error() }

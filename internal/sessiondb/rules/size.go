@@ -1,4 +1,4 @@
-package sessiondb
+package rules
 
 import (
 	"bytes"
@@ -10,14 +10,20 @@ import (
 // as they are in memory and in a response.
 
 const (
-	// maxSessionBytes is the highest value of both limits. With its headroom, it is proto.MaxExpandedBytes.
-	maxSessionBytes = 16 << 20
+	// MaxSessionBytes is the highest value of both limits. With its headroom, it is proto.MaxExpandedBytes.
+	MaxSessionBytes = 16 << 20
 	// maxExpansion is the ratio of the limits. By default, any session then fits the buffers of the smallest node.
 	maxExpansion = 4
 )
 
 // maxExpandedBytes returns the limit of a session's attributes before compression.
-func (s *Settings) maxExpandedBytes() int { return min(maxExpansion*s.MaxBytes, maxSessionBytes) }
+func (s *Settings) maxExpandedBytes() int { return min(maxExpansion*s.MaxBytes, MaxSessionBytes) }
+
+// MaxChangeBytes returns the size limit of a request that changes a session. A login may repeat all of its attributes.
+func (s *Settings) MaxChangeBytes() int {
+	limit := s.maxExpandedBytes()
+	return limit + headroom(limit)
+}
 
 // headroom returns by how much an essential write may exceed a limit.
 func headroom(limit int) int { return max(limit/16, 2<<10) }
@@ -26,27 +32,27 @@ func headroom(limit int) int { return max(limit/16, 2<<10) }
 //
 // A full session must not trap its visitor. So the writes of a login or logout are essential, although they add the
 // user or a message. So is a write that removes data, since the rest may compress less well.
-func (r rules) fit(next *proto.Session, old proto.Attributes, essential bool) error {
+func (r Rules) fit(next *proto.Session, old proto.Attributes, essential bool) error {
 	expanded := next.Attributes.ExpandedSize()
 	essential = essential || expanded < old.ExpandedSize()
-	if limit := r.settings.maxExpandedBytes(); expanded > allowance(limit, old.ExpandedSize(), essential) {
+	if limit := r.Settings.maxExpandedBytes(); expanded > allowance(limit, old.ExpandedSize(), essential) {
 		return tooLarge(next.Attributes, limit, "before compression")
 	}
 	next.Attributes = next.Attributes.CompressChanged(old)
-	allowed := allowance(r.settings.MaxBytes, old.StoredSize(), essential)
+	allowed := allowance(r.Settings.MaxBytes, old.StoredSize(), essential)
 	// CompressChanged skips values that gain little. Before refusing the save, compress those too.
 	if next.Attributes.StoredSize() > allowed {
 		next.Attributes = next.Attributes.Compress()
 	}
 	if next.Attributes.StoredSize() > allowed {
-		return tooLarge(next.Attributes, r.settings.MaxBytes, "in the store")
+		return tooLarge(next.Attributes, r.Settings.MaxBytes, "in the store")
 	}
 	return nil
 }
 
 // fitLogout makes room for a logout, which must not fail. If its changes do not fit, it removes the attributes that
 // they alter. Their old values must not stay, since those may say that the user is logged in.
-func (r rules) fitLogout(next *proto.Session, old proto.Attributes) {
+func (r Rules) fitLogout(next *proto.Session, old proto.Attributes) {
 	if next.Attributes.Len() <= maxAttributes && r.fit(next, old, true) == nil {
 		return
 	}

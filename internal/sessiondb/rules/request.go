@@ -1,4 +1,4 @@
-package sessiondb
+package rules
 
 import (
 	"time"
@@ -10,8 +10,8 @@ import (
 // the changes in the request's view, with the tenant's settings.
 type Request struct {
 	// Change, if set, takes the place of the view's unsaved changes. It edits the latest state, and is called again if
-	// another request saves first. If it fails, nothing is written.
-	Change func(*Session) error
+	// another request saves first. If it fails, nothing is written. See sessiondb.Change.
+	Change func(latest View) (View, error)
 
 	// Snapshot is what the application had seen when it decided on Change. Without it, Change is merged unchecked.
 	// Without Change, the view is the snapshot.
@@ -31,8 +31,8 @@ type Request struct {
 	Wait time.Duration
 	// BeforeWait, if set, is called before the write waits for the lock. Change runs again after the wait.
 	BeforeWait func()
-	// Lease is a client lease token from [Locker.AcquireForClient]. Leave it zero for a session obtained from a
-	// [Lease].
+	// Lease is a client lease token from sessiondb.Locker.AcquireForClient. Leave it zero for a session obtained from a
+	// sessiondb.Lease.
 	Lease proto.Version
 	// Release releases the lease.
 	Release bool
@@ -68,50 +68,75 @@ type Login struct {
 	Unbind bool
 
 	// Automatic marks a login for which the application has not asked for a new ID. Such an application expects the old
-	// cookie to work for the second request of a double click; see rules_late.go.
+	// cookie to work for the second request of a double click; see late.go.
 	Automatic bool
 	// CSRF names the attributes that hold CSRF tokens, if their names do not show it. It belongs to Automatic.
 	CSRF []string
 }
 
-// authenticates reports whether l is a login rather than a mere rotation.
-func (l *Login) authenticates() bool { return l.User != "" || l.Unnamed }
+// Authenticates reports whether l is a login rather than a mere rotation.
+func (l *Login) Authenticates() bool { return l.User != "" || l.Unnamed }
 
-// logsOut reports whether l logs a user out, on this device or on the others.
-func (l *Login) logsOut() bool { return l.Unbind || l.LogoutOthers }
+// LogsOut reports whether l logs a user out, on this device or on the others.
+func (l *Login) LogsOut() bool { return l.Unbind || l.LogoutOthers }
 
-// request is all that the rules know about a request.
-type request struct {
-	Login           // a save sets only Login.Request
-	view  state     // what the request has loaded and changed
-	lock  heldLease // the lease under which the request writes, if any
+// Proposal is all that the rules know about a request.
+type Proposal struct {
+	Login            // a save sets only Login.Request
+	View   View      // what the request has loaded and changed
+	Lock   HeldLease // the lease under which the request writes, if any
+	Leased bool      // the view was loaded or locked under a lease of this node
 }
 
 // snapshot returns what the request has seen of the stored session, or false if that is nothing or unknown.
-func (req *request) snapshot() (Snapshot, bool) {
+func (req *Proposal) snapshot() (Snapshot, bool) {
 	if req.Snapshot != nil {
 		return *req.Snapshot, true
 	}
-	return req.view.snapshot(), req.Change == nil && req.view.base != nil
+	return req.View.snapshot(), req.Change == nil && !req.View.IsNew()
 }
 
 // holdsLock reports whether the request has run under the session's lock. One that only takes the lock for its save,
 // because it has found the session locked, has not.
-func (req *request) holdsLock() bool {
+func (req *Proposal) holdsLock() bool {
 	waited := req.Snapshot != nil && req.Snapshot.Waited
-	return !waited && (req.Lease != 0 || req.view.lease != nil)
+	return !waited && (req.Lease != 0 || req.Leased)
 }
 
 // editOf returns the request's changes to latest.
-func (req *request) editOf(latest *proto.Session) (edit, error) {
+func (req *Proposal) editOf(latest *proto.Session) (edit, error) {
 	if req.Change == nil {
-		return req.view.edit, nil
+		return req.View.edit, nil
 	}
-	attempt := &Session{state: req.view}
+	attempt := req.View
 	attempt.edit = edit{}
-	attempt.record = latest.Clone() // Change may retain the session
-	if err := req.Change(attempt); err != nil {
+	attempt.Record = latest.Clone() // Change may retain the view
+	changed, err := req.Change(attempt)
+	if err != nil {
 		return edit{}, err
 	}
-	return attempt.fork().edit, nil
+	return changed.edit, nil
+}
+
+// Draft describes a new session.
+type Draft struct {
+	// Secret is the session's credential. It defaults to a random value. A supplied one must be fresh, and have at
+	// least 128 bits of entropy. If it has been used before, the save fails with ErrExists.
+	Secret Secret
+	// Request identifies the request that supplies Secret. A retry with the same values gets the existing session.
+	Request string
+	// Replaces is the ID in the request's cookie. If that still has a session, a draft with a User ends it.
+	Replaces string
+	// Proof is the sessiondb.Session.Proof of the session that the request had before, if any. With it, a login that
+	// would undo another request's logout is refused.
+	Proof string
+	// FirstVisit means that the session is for a web request, which may be a crawler's. While space is scarce, its idle
+	// timeout is then capped until the visitor returns or logs in. An import must not set it: its visitors are away.
+	FirstVisit bool
+
+	Attributes map[string]proto.Attribute
+	Idle       time.Duration // idle timeout: at least a second, or Never. Default Settings.Idle
+	Absolute   time.Duration // absolute timeout: at least a second, or Never. Default Settings.Absolute
+	User       string        // at most 256 bytes; empty if anonymous
+	Label      string        // shown in the user's session list, e.g. a device name; at most 256 bytes
 }

@@ -1,13 +1,15 @@
-package sessiondb
+package rules
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
 	"math"
 	"slices"
 	"strconv"
+	"time"
 
 	"klatch/proto"
 )
@@ -24,9 +26,6 @@ type edit struct {
 	cleared  bool // Replace was called: changes deletes every visible attribute that it does not set
 }
 
-// hasChanges reports whether there is anything to save.
-func (e edit) hasChanges() bool { return len(e.changes) > 0 || e.timeouts != timeouts{} || e.cleared }
-
 // applyTo applies e to a cloned record and reports whether that changed.
 func (e edit) applyTo(record *proto.Session) bool {
 	changed := e.timeouts.applyTo(record)
@@ -40,9 +39,9 @@ type changes map[string]change
 // so concurrent requests do not lose updates.
 type change struct {
 	kind  changeKind
-	value *Value   // for setValue; unique per Set call, so that beyond can compare pointers
-	sum   int64    // for addNumber
-	items [][]byte // for appendItems; JSON-encoded
+	value *proto.Attribute // for setValue; unique per Set call, so that beyond can compare pointers
+	sum   int64            // for addNumber
+	items [][]byte         // for appendItems; JSON-encoded
 }
 
 type changeKind uint8
@@ -59,16 +58,16 @@ func (c change) isDelta() bool { return c.kind == addNumber || c.kind == appendI
 
 // apply returns the result of applying c to old, or false if c deletes the attribute. old is zero if the attribute
 // does not exist.
-func (c change) apply(old Value) (Value, bool) {
+func (c change) apply(old proto.Attribute) (proto.Attribute, bool) {
 	switch c.kind {
 	case setValue:
 		return *c.value, true
 	case addNumber:
-		return JSON(strconv.AppendInt(nil, plus(intOf(old), c.sum), 10)), true
+		return jsonValue(strconv.AppendInt(nil, plus(intOf(old), c.sum), 10)), true
 	case appendItems:
-		return JSON(fmt.Appendf(nil, "[%s]", bytes.Join(append(itemsOf(old), c.items...), []byte(",")))), true
+		return jsonValue(fmt.Appendf(nil, "[%s]", bytes.Join(append(itemsOf(old), c.items...), []byte(",")))), true
 	default:
-		return Value{}, false
+		return proto.Attribute{}, false
 	}
 }
 
@@ -81,7 +80,7 @@ func (c change) then(next change) change {
 		items := slices.Concat(c.items, next.items)
 		return change{kind: c.kind, sum: plus(c.sum, next.sum), items: items}
 	default:
-		value, _ := c.apply(Value{})
+		value, _ := c.apply(proto.Attribute{})
 		value, _ = next.apply(value)
 		return change{value: &value}
 	}
@@ -156,9 +155,9 @@ func (c changes) over(attributes proto.Attributes) proto.Attributes {
 	if len(c) == 0 {
 		return attributes
 	}
-	set, remove := map[string]Value{}, map[string]bool{}
+	set, remove := map[string]proto.Attribute{}, map[string]bool{}
 	for name, made := range c {
-		var old Value
+		var old proto.Attribute
 		if made.isDelta() { // Get may have to expand the value
 			old, _ = attributes.Get(name)
 		}
@@ -184,8 +183,10 @@ func checkAttributes(attributes proto.Attributes) error {
 	return nil
 }
 
+func jsonValue(text []byte) proto.Attribute { return proto.Attribute{Kind: proto.JSON, Data: text} }
+
 // intOf parses v as an integer. It returns 0 if v is not one.
-func intOf(v Value) int64 {
+func intOf(v proto.Attribute) int64 {
 	n, err := strconv.ParseInt(string(v.Data), 10, 64)
 	if err != nil {
 		return 0
@@ -195,7 +196,7 @@ func intOf(v Value) int64 {
 
 // itemsOf returns the comma-separated elements of v as one item, or nil if v is not a JSON array or is empty. Splitting
 // them could take forty times the size of v.
-func itemsOf(v Value) [][]byte {
+func itemsOf(v proto.Attribute) [][]byte {
 	list := bytes.TrimSpace(v.Data)
 	if v.Kind != proto.JSON || !json.Valid(v.Data) || list[0] != '[' {
 		return nil
@@ -216,4 +217,32 @@ func plus(a, b int64) int64 {
 	default:
 		return sum
 	}
+}
+
+// timeouts holds the unsaved arguments of SetTimeouts and SetListener. Zero leaves the stored value unchanged.
+type timeouts struct {
+	idle, absolute time.Duration
+	listener       string
+}
+
+// applyTo sets the record's timeouts and reports whether they changed.
+func (t timeouts) applyTo(record *proto.Session) bool {
+	idle := effectiveTimeout(record.Idle, t.idle)
+	absolute := effectiveTimeout(record.Absolute, t.absolute)
+	listener := cmp.Or(t.listener, record.Listener)
+	if idle == record.Idle && absolute == record.Absolute && listener == record.Listener {
+		return false
+	}
+	record.Idle, record.Absolute = idle, absolute
+	record.Listener = listener
+	return true
+}
+
+// effectiveTimeout returns the timeout that results from applying the SetTimeouts argument requested to the stored
+// value recorded. A zero result means never.
+func effectiveTimeout(recorded, requested time.Duration) time.Duration {
+	if requested == 0 {
+		return recorded
+	}
+	return max(requested, 0)
 }

@@ -1,4 +1,4 @@
-package sessiondb
+package rules
 
 import (
 	"hash/fnv"
@@ -21,7 +21,7 @@ import (
 // the request has seen no session.
 type origin struct {
 	request     uint64 // identifies the request; random, and greater than otherRequests
-	id          string
+	ID          string
 	user        uint64 // see hashUser
 	userEpoch   uint64
 	tenantEpoch proto.Version
@@ -37,9 +37,9 @@ const otherRequests = 1
 const resumed = math.MaxUint64
 
 // originAt returns the origin of a request that sees r.
-func originAt(r *revision, request uint64) origin {
+func originAt(r *Revision, request uint64) origin {
 	return origin{
-		request: request, id: r.key.ID, user: hashUser(r.User),
+		request: request, ID: r.Key.ID, user: hashUser(r.User),
 		userEpoch: r.UserEpoch, tenantEpoch: r.TenantEpoch, unbound: r.Unbound,
 	}
 }
@@ -59,18 +59,18 @@ func hashUser(name string) uint64 {
 func (o origin) hasUser(name string) bool { return o.user == hashUser(name) }
 
 // predatesUserOf reports whether another request has changed the user of r in place since this request read it.
-func (o origin) predatesUserOf(r *revision) bool { return o.id == r.key.ID && o.unbound != r.Unbound }
+func (o origin) predatesUserOf(r *Revision) bool { return o.ID == r.Key.ID && o.unbound != r.Unbound }
 
 // deleter returns the DeletedBy of the request's logout.
 func (o origin) deleter() uint64 { return max(o.request, otherRequests) }
 
 // revokedIn reports whether another request has revoked the user that this one has read in an application.
-func (o origin) revokedIn(user *userRecord, application string) bool {
-	return user.revokes(application, o.userEpoch) && user.revocation(application).By != o.request
+func (o origin) revokedIn(user *User, application string) bool {
+	return user.Revokes(application, o.userEpoch) && user.revocation(application).By != o.request
 }
 
 // loggedOutIn reports whether another request has logged out of the session. records is the chain of o.id.
-func (o origin) loggedOutIn(records chain) bool {
+func (o origin) loggedOutIn(records Chain) bool {
 	// Without a tombstone, a logout cannot be told from an expiry. Assuming a logout is the safe choice.
 	if len(records) == 0 {
 		return true
@@ -80,7 +80,7 @@ func (o origin) loggedOutIn(records chain) bool {
 			return true
 		}
 	}
-	last := records.last().Value
+	last := records.Last().Value
 	// A chain ends at an alias if the successor is missing or grants no grace period, as after LogoutOthers or Unbind.
 	// The same goes for a resumed session. Any other tombstone's successor is a separate session.
 	return last.isAlias() || last.isResumed()
@@ -88,13 +88,13 @@ func (o origin) loggedOutIn(records chain) bool {
 
 // checkOrigin returns ErrLoggedOut if a login would undo what another request has done since this one read its session.
 // A revocation cannot slip in after the check, because the login also writes the user's record.
-func (t *transition) checkOrigin(read fetched, application string) error {
-	o := t.view.origin
-	if o.id == "" || !t.authenticates() {
+func (t *Transition) checkOrigin(read Fetched, application string) error {
+	o := t.View.Origin
+	if o.ID == "" || !t.Authenticates() {
 		return nil
 	}
-	if len(read.origin) > 0 && o.predatesUserOf(read.origin[0].Value) {
-		submittedTwice := t.User != "" && t.User == read.origin[0].Value.User && read.origin.live()
+	if len(read.Origin) > 0 && o.predatesUserOf(read.Origin[0].Value) {
+		submittedTwice := t.User != "" && t.User == read.Origin[0].Value.User && read.Origin.IsLive()
 		if !submittedTwice {
 			return ErrLoggedOut
 		}
@@ -104,9 +104,9 @@ func (t *transition) checkOrigin(read fetched, application string) error {
 	if t.User != "" && !o.hasUser(t.User) {
 		return nil
 	}
-	user, _ := t.userNames(read.chain)
-	revoked := user != "" && o.hasUser(user) && o.revokedIn(read.user.Value, application)
-	if revoked || read.epoch > o.tenantEpoch || o.loggedOutIn(read.origin) {
+	user, _ := t.UserNames(read.Chain)
+	revoked := user != "" && o.hasUser(user) && o.revokedIn(read.User.Value, application)
+	if revoked || read.Epoch > o.tenantEpoch || o.loggedOutIn(read.Origin) {
 		return ErrLoggedOut
 	}
 	return nil
@@ -115,32 +115,32 @@ func (t *transition) checkOrigin(read fetched, application string) error {
 // logsInAs reports whether t is a login that may continue a revoked session of user: it names any user, or it is
 // unnamed and the request has read that user. If it names another user, inherit makes it start over. Whether the
 // request may log in at all is for checkOrigin to decide.
-func (t *transition) logsInAs(user string) bool {
-	return t.User != "" || t.Unnamed && t.view.origin.hasUser(user)
+func (t *Transition) logsInAs(user string) bool {
+	return t.User != "" || t.Unnamed && t.View.Origin.hasUser(user)
 }
 
 // resumes reports whether the request has deleted its session only to log in again as the same user. Both steps
 // together count as a rotation: a logout in flight ends the new session, and a second such login succeeds.
-func (t *transition) resumes(old chain) bool {
-	o := t.view.origin
-	if len(old) == 0 || o.id != t.oldID() || !t.authenticates() || !o.hasUser(t.User) {
+func (t *Transition) resumes(old Chain) bool {
+	o := t.View.Origin
+	if len(old) == 0 || o.ID != t.OldID() || !t.Authenticates() || !o.hasUser(t.User) {
 		return false
 	}
 	own := old[0].Value
-	return own.DeletedBy == o.request && !own.replaced() && !own.isRevoked()
+	return own.DeletedBy == o.request && !own.IsReplaced() && !own.IsRevoked()
 }
 
 // nextOrigin returns the request's origin once t has resulted in saved. A detour through an anonymous session, or
 // another user's, does not make the request forget the user that it has read.
-func (t *transition) nextOrigin(saved *revision, request uint64) origin {
-	o := t.view.origin
+func (t *Transition) nextOrigin(saved *Revision, request uint64) origin {
+	o := t.View.Origin
 	switch {
 	case o.hasUser(""), o.hasUser(saved.User):
 		return originAt(saved, request)
-	case o.id == t.view.id && (t.inPlace || !t.authenticates()):
+	case o.ID == t.View.ID && (t.InPlace || !t.Authenticates()):
 		// A change in place or a mere rotation succeeds only on a live session, which continues as saved. The origin
 		// keeps its user, but follows the session, so that the request does not take its own change for another's.
-		o.id = saved.key.ID
+		o.ID = saved.Key.ID
 		o.unbound = saved.Unbound
 	}
 	return o

@@ -1,9 +1,8 @@
-package sessiondb
+package rules
 
 import (
 	"encoding/base64"
 	"encoding/binary"
-	"math/rand/v2"
 	"strings"
 
 	"klatch/proto"
@@ -18,28 +17,25 @@ import (
 // originBytes is the size of an encoded origin: five numbers and an ID. A later release may append to it.
 const originBytes = 5*8 + idChars
 
-// Proof returns the value to pass as [LoadOptions.Proof] in later calls for the same request. Those calls then have
-// this view's access, and their login is refused if it would undo a logout. A proof cannot be derived from the cookie.
-func (s *Session) Proof() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+// Proof returns the view's access and origin as text.
+func (s *View) Proof() string {
 	text := make([]byte, 0, 128) // stays on the stack
-	if s.access != mayRead {
-		text = append(text, s.access.proof(s.record.Nonce)...)
+	if s.Access != MayRead {
+		text = append(text, s.Access.proof(s.Record.Nonce)...)
 	}
-	o := s.origin
-	if o.id == "" {
+	o := s.Origin
+	if o.ID == "" {
 		return string(text)
 	}
 	raw := make([]byte, 0, originBytes)
 	for _, n := range []uint64{o.request, o.user, o.userEpoch, uint64(o.tenantEpoch), uint64(o.unbound)} {
 		raw = binary.BigEndian.AppendUint64(raw, n)
 	}
-	return string(base64.RawURLEncoding.AppendEncode(append(text, '.'), append(raw, o.id...)))
+	return string(base64.RawURLEncoding.AppendEncode(append(text, '.'), append(raw, o.ID...)))
 }
 
-// parseOrigin returns the origin in a proof, or zero if there is none.
-func parseOrigin(proof string) origin {
+// ParseOrigin returns the origin in a proof, or zero if there is none.
+func ParseOrigin(proof string) origin {
 	_, text, found := strings.Cut(proof, ".")
 	if !found {
 		return origin{}
@@ -52,20 +48,21 @@ func parseOrigin(proof string) origin {
 	o := origin{
 		request: number(0), user: number(1), userEpoch: number(2),
 		tenantEpoch: proto.Version(number(3)), unbound: proto.Version(number(4)),
-		id: string(raw[originBytes-idChars : originBytes]),
+		ID: string(raw[originBytes-idChars : originBytes]),
 	}
-	if o.request <= otherRequests || !ValidID(o.id) {
+	if o.request <= otherRequests || !ValidID(o.ID) {
 		return origin{}
 	}
 	return o
 }
 
-// noteRead sets the origin of a view that has just been loaded: that of the request's proof, or else its own session.
-func (s *state) noteRead(proof string) {
-	s.origin = parseOrigin(proof)
-	if s.origin.id == "" && !s.hidden {
-		s.origin = originAt(s.base.Value, newRequestID())
+// SetOrigin sets the origin of a view that has just been loaded: that of the request's proof, or else its own session.
+// random identifies the request in that case.
+func (s *View) SetOrigin(proof string, random uint64) {
+	s.Origin = ParseOrigin(proof)
+	if s.Origin.ID == "" && !s.Hidden {
+		s.Origin = originAt(s.Base.Value, requestID(random))
 	}
 }
 
-func newRequestID() uint64 { return max(rand.Uint64(), otherRequests+1) }
+func requestID(random uint64) uint64 { return max(random, otherRequests+1) }

@@ -1,4 +1,4 @@
-package sessiondb
+package rules
 
 import (
 	"cmp"
@@ -21,64 +21,64 @@ import (
 // The record of the old ID becomes an alias: it keeps the state from before the login, and names its successor.
 //
 // Ann logs in on one tab while another tab sends a request with her old cookie. What that request may do depends on
-// when it began; see accessTo.
+// when it began; see AccessTo.
 //
 //   - Before the login. The request can save for ten more seconds, and its save counts as if it had preceded the login:
 //     one transaction applies it to the alias and to all successors. That is impossible if the login, or a request
 //     since, has written the same attribute. The save then gets a ConflictError (409); see checkPrecedes. It gets
 //     ErrReplaced (409) if it changes the timeouts, comes too late, or the login grants no grace period.
-//     What the request has read must be unchanged in all those records; see rules_validate.go.
+//     What the request has read must be unchanged in all those records; see validate.go.
 //   - Within ten seconds after the login. The request could be the attacker's, so it sees an empty session. It may not
-//     start a new one, whose cookie would overwrite Ann's login in the browser; see rules_late.go.
+//     start a new one, whose cookie would overwrite Ann's login in the browser; see late.go.
 //   - Later. The browser has the new cookie by now, so the old one is like any unknown cookie; see forgotten.
 //
-// A page is not refused with these errors, but only loses its changes; see rules_loss.go.
+// A page is not refused with these errors, but only loses its changes; see loss.go.
 
-// save applies a request's changes to the latest revision of its session.
-func (r rules) save(read fetched, req *request) (plan, error) {
-	records := read.chain
+// Save applies a request's changes to the latest revision of its session.
+func (r Rules) Save(read Fetched, req *Proposal) (Plan, error) {
+	records := read.Chain
 	own := records[0]
 	if hasSaved(own.Value.Session, req.ID) {
-		return plan{unchanged: own, repeated: true}, nil
+		return Plan{Unchanged: own, Repeated: true}, nil
 	}
-	if err := records.writable(req.view.accessTo(own.Value), r.now); err != nil {
-		return plan{}, err
+	if err := records.Writable(req.View.AccessTo(own.Value), r.Now); err != nil {
+		return Plan{}, err
 	}
-	if req.view.hidden { // a locked path has run without its lock, and a save would reveal the alias to it
-		return plan{}, own.Value.gone()
+	if req.View.Hidden { // a locked path has run without its lock, and a save would reveal the alias to it
+		return Plan{}, own.Value.Gone()
 	}
 	made, err := req.editOf(own.Value.Session)
 	if err != nil {
-		return plan{}, err
+		return Plan{}, err
 	}
 	if err := checkVersion(own.Value.Session, req.IfMatch); err != nil {
-		return plan{}, err
+		return Plan{}, err
 	}
-	if req.lock.lostIn(records.last().Value.Session) { // the cause of any conflict
-		return plan{}, ErrLockLost
+	if req.Lock.lostIn(records.Last().Value.Session) { // the cause of any conflict
+		return Plan{}, ErrLockLost
 	}
 	v, err := r.validateSave(req, made, records)
 	if err != nil {
-		return plan{}, err
+		return Plan{}, err
 	}
 	if err := v.edit.checkPrecedes(records); err != nil {
-		return plan{}, err
+		return Plan{}, err
 	}
 
-	next, changed := v.edit.applyToChain(records, r.now)
+	next, changed := v.edit.applyToChain(records, r.Now)
 	current := next[len(next)-1]
-	if changed || req.lock.token != 0 {
-		if err := cmp.Or(checkAttributes(current.Attributes), checkLease(current, req.lock, read)); err != nil {
-			return plan{}, err
+	if changed || req.Lock.Token != 0 {
+		if err := cmp.Or(checkAttributes(current.Attributes), checkLease(current, req.Lock, read)); err != nil {
+			return Plan{}, err
 		}
 	}
 	if req.Snapshot != nil && req.Snapshot.DryRun {
 		v.Keep = v.edit.changes.names()
-		return plan{unchanged: own, verdict: v}, nil
+		return Plan{Unchanged: own, Verdict: v}, nil
 	}
-	if !changed && !req.lock.release {
+	if !changed && !req.Lock.Release {
 		v.note(next[0].Changed, current.Changed)
-		return plan{unchanged: own, verdict: v}, nil
+		return Plan{Unchanged: own, Verdict: v}, nil
 	}
 	if v.Outcome != Dropped { // a retry must not be told that its changes were saved
 		rememberSave(next[0], req.ID)
@@ -87,45 +87,45 @@ func (r rules) save(read fetched, req *request) (plan, error) {
 		current.FirstIdle = 0
 	}
 	if !req.Passive {
-		current.LastAccess = later(current.LastAccess, r.now)
+		current.LastAccess = Later(current.LastAccess, r.Now)
 	}
 
-	p := plan{quiet: !changed}
+	p := Plan{Quiet: !changed}
 	for i, base := range records {
-		key := base.Value.key
+		key := base.Value.Key
 		notifications := r.stampSave(key, next[i], changed)
 		r.noteLockedChange(req, next[i], base.Value.Attributes)
-		if next[i] == current && req.lock.release {
-			r.passLease(current, read.nextHolder)
-			notifications = append(notifications, leaseNotification(key, base.Value.Lease, current))
+		if next[i] == current && req.Lock.Release {
+			r.PassLease(current, read.NextHolder)
+			notifications = append(notifications, LeaseNotification(key, base.Value.Lease, current))
 		}
 		if changed {
 			if err := r.fit(next[i], base.Value.Attributes, req.completesLogin(own.Value)); err != nil {
-				return plan{}, err
+				return Plan{}, err
 			}
 		}
 		r.put(&p, r.newWrite(key, base, next[i], notifications...))
 	}
 	v.note(next[0].Changed, current.Changed)
-	p.verdict = v
+	p.Verdict = v
 	return p, nil
 }
 
 // completesLogin reports whether the request has rotated the ID of own. Some frameworks do that first, and then save
 // the user as an attribute. That save is part of the login: it is never dropped, and succeeds on a full session too.
-func (req *request) completesLogin(own *revision) bool {
-	return req.view.access == mayBind && own.Parent != 0
+func (req *Proposal) completesLogin(own *Revision) bool {
+	return req.View.Access == MayBind && own.Parent != 0
 }
 
 // noteLockedChange keeps older snapshots from overwriting next, if the request holds the lock and has changed any of
 // the attributes in before that can conflict. next must have its new version.
-func (r rules) noteLockedChange(req *request, next *proto.Session, before proto.Attributes) {
+func (r Rules) noteLockedChange(req *Proposal, next *proto.Session, before proto.Attributes) {
 	if !req.holdsLock() {
 		return
 	}
 	snapshot, _ := req.snapshot()
 	for name := range before.Differences(next.Attributes) {
-		if !snapshot.exempts(name, r.settings) {
+		if !snapshot.exempts(name, r.Settings) {
 			next.LockedChange = next.Changed
 			return
 		}
@@ -133,7 +133,7 @@ func (r rules) noteLockedChange(req *request, next *proto.Session, before proto.
 }
 
 // applyToChain returns clones of the records with e applied, and whether any of them has changed.
-func (e edit) applyToChain(records chain, now time.Time) (next []*proto.Session, changed bool) {
+func (e edit) applyToChain(records Chain, now time.Time) (next []*proto.Session, changed bool) {
 	if len(records) > 1 {
 		// checkPrecedes has made sure that the request only repeats the alias's timeouts. Applying them would undo a
 		// change that the login has made to the successor's.
@@ -148,7 +148,7 @@ func (e edit) applyToChain(records chain, now time.Time) (next []*proto.Session,
 }
 
 // stampSave gives next its version, and returns the event to publish, if any.
-func (r rules) stampSave(key proto.Key, next *proto.Session, changed bool) []proto.Notification {
+func (r Rules) stampSave(key proto.Key, next *proto.Session, changed bool) []proto.Notification {
 	if !changed {
 		r.stamp(next)
 		return nil
@@ -167,76 +167,76 @@ const (
 	maxGraceNames = 1000
 )
 
-// access is what a request may do with a session ID.
-type access uint8
+// Access is what a request may do with a session ID.
+type Access uint8
 
 const (
-	mayRead access = iota // the request began after the ID had ended, or the user has since changed in place
-	maySave               // the request began while the ID was current
-	mayBind               // the request has issued the secret itself, so no attacker can have planted it
+	MayRead Access = iota // the request began after the ID had ended, or the user has since changed in place
+	MaySave               // the request began while the ID was current
+	MayBind               // the request has issued the secret itself, so no attacker can have planted it
 )
 
-// accessTo returns the access of a request that began at the given time, or that presents the proof of an earlier read.
-func accessTo(r *revision, began proto.Version, proof string) access {
-	if proof == "" && (r.isLive() || began < r.End.At) {
-		return maySave
+// AccessTo returns the access of a request that began at the given time, or that presents the proof of an earlier read.
+func AccessTo(r *Revision, began proto.Version, proof string) Access {
+	if proof == "" && (r.IsLive() || began < r.End.At) {
+		return MaySave
 	}
 	granted, _, _ := strings.Cut(proof, ".")
-	for _, a := range []access{maySave, mayBind} {
+	for _, a := range []Access{MaySave, MayBind} {
 		if subtle.ConstantTimeCompare([]byte(granted), []byte(a.proof(r.Nonce))) == 1 {
 			return a
 		}
 	}
-	return mayRead
+	return MayRead
 }
 
-// forgotten reports whether a request began after its ID had ended, and after any grace period. Its cookie then counts
+// Forgotten reports whether a request began after its ID had ended, and after any grace period. Its cookie then counts
 // as unknown. Only such a request may start a new session in place of r.
-func forgotten(r *revision, a access, began proto.Version) bool {
-	return !r.isLive() && a == mayRead && !began.Time().Before(r.End.Until)
+func Forgotten(r *Revision, a Access, began proto.Version) bool {
+	return !r.IsLive() && a == MayRead && !began.Time().Before(r.End.Until)
 }
 
-// accessTo returns the view's access to a later revision of its record. The nonce differs if another request has
+// AccessTo returns the view's access to a later revision of its record. The nonce differs if another request has
 // changed the user in place; see changeUser.
-func (s *state) accessTo(r *revision) access {
-	if s.record.Nonce != r.Nonce {
-		return mayRead
+func (s *View) AccessTo(r *Revision) Access {
+	if s.Record.Nonce != r.Nonce {
+		return MayRead
 	}
-	return s.access
+	return s.Access
 }
 
-func (a access) proof(nonce uint64) string {
+func (a Access) proof(nonce uint64) string {
 	sum := sha256.Sum256(binary.BigEndian.AppendUint64([]byte{byte(a)}, nonce))
 	return base64.RawURLEncoding.EncodeToString(sum[:16])
 }
 
-// chain is the record of an ID, followed by the records of the IDs that have replaced it, one for each rotation.
-// Usually it is a single live session. See [sessionTable.follow].
-type chain []*storedRevision
+// Chain is the record of an ID, followed by the records of the IDs that have replaced it, one for each rotation.
+// Usually it is a single live session. See follow in ../table.go.
+type Chain []Stored
 
-func (c chain) last() *storedRevision { return c[len(c)-1] }
+func (c Chain) Last() Stored { return c[len(c)-1] }
 
-// live reports whether the session goes on under the last ID, and nobody has logged out with an earlier one.
-func (c chain) live() bool {
-	return c.last().Value.isLive() && !slices.ContainsFunc(c, func(r *storedRevision) bool {
-		return r.Value.isTombstone()
+// IsLive reports whether the session goes on under the last ID, and nobody has logged out with an earlier one.
+func (c Chain) IsLive() bool {
+	return c.Last().Value.IsLive() && !slices.ContainsFunc(c, func(r Stored) bool {
+		return r.Value.IsTombstone()
 	})
 }
 
-// writable returns ErrGone or ErrReplaced if a request with the given access to the first record can no longer save or
+// Writable returns ErrGone or ErrReplaced if a request with the given access to the first record can no longer save or
 // lock. Otherwise a save must change all records, and the last one holds the lock.
-func (c chain) writable(a access, now time.Time) error {
+func (c Chain) Writable(a Access, now time.Time) error {
 	own := c[0].Value
-	graceOver := !own.isLive() && own.Expired(now)
-	if a == mayRead || graceOver || !c.live() {
-		return own.gone()
+	graceOver := !own.IsLive() && own.Expired(now)
+	if a == MayRead || graceOver || !c.IsLive() {
+		return own.Gone()
 	}
 	return nil
 }
 
 // checkPrecedes returns an error unless e can be treated as if it had been saved before the rotations in records. It
 // must change neither the timeouts nor an attribute that has been written since.
-func (e edit) checkPrecedes(records chain) error {
+func (e edit) checkPrecedes(records Chain) error {
 	for _, successor := range records[1:] {
 		if e.timeouts.applyTo(records[0].Value.Clone()) {
 			return ErrReplaced

@@ -1,4 +1,4 @@
-package sessiondb
+package rules
 
 import (
 	"fmt"
@@ -29,17 +29,22 @@ const (
 	listedForever = proto.MaxVersion
 	// maxRevocations limits the applications whose revocations a record keeps apart. One more revokes all sessions.
 	maxRevocations = 64
+	// maxExactLimit is the highest Settings.MaxSessions under which every login checks all sessions of a full list.
+	maxExactLimit = 32
+	// maxSpared is how many of a user's oldest sessions an eviction can pass over. It is at most maxExactLimit, so that
+	// the new session is never a candidate.
+	maxSpared = 32
 )
 
-// userWrite replaces the record of a user.
-type userWrite struct {
-	key  proto.Key
-	base *storedUser
-	next *proto.User
+// UserWrite replaces the record of a user.
+type UserWrite struct {
+	Key  proto.Key
+	Base StoredUser
+	Next *proto.User
 }
 
-// revocations returns the revocations that still matter, oldest first. The first applies to all applications.
-func (u *userRecord) revocations() []proto.Revocation {
+// LiveRevocations returns the revocations that still matter, oldest first. The first applies to all applications.
+func (u *User) LiveRevocations() []proto.Revocation {
 	if n := len(u.Revocations); n > 0 && u.Revocations[n-1].Epoch == u.Epoch {
 		return u.Revocations
 	}
@@ -47,47 +52,57 @@ func (u *userRecord) revocations() []proto.Revocation {
 }
 
 // revocation returns the latest revocation of an application's sessions.
-func (u *userRecord) revocation(application string) (latest proto.Revocation) {
-	for _, r := range u.revocations() {
-		if reaches(r.Application, application) {
+func (u *User) revocation(application string) (latest proto.Revocation) {
+	for _, r := range u.LiveRevocations() {
+		if Reaches(r.Application, application) {
 			latest = r
 		}
 	}
 	return latest
 }
 
-// reaches reports whether a revocation by one application ends a session of another. A session without an application
+// Reaches reports whether a revocation by one application ends a session of another. A session without an application
 // could be anyone's.
-func reaches(by, of string) bool { return by == "" || of == "" || by == of }
+func Reaches(by, of string) bool { return by == "" || of == "" || by == of }
 
-// revokes reports whether an application's session that logged in under epoch is revoked.
-func (u *userRecord) revokes(application string, epoch uint64) bool {
-	if u.lost || epoch > u.Epoch {
+// Revokes reports whether an application's session that logged in under epoch is revoked.
+func (u *User) Revokes(application string, epoch uint64) bool {
+	if u.Lost || epoch > u.Epoch {
 		return true
 	}
 	return epoch < u.Epoch && epoch < u.revocation(application).Epoch
 }
 
-// revokesSession is revokes for the record of a session.
-func (u *userRecord) revokesSession(s *proto.Session) bool {
-	return u.revokes(s.Application.String(), s.UserEpoch)
+// RevokesSession is revokes for the record of a session.
+func (u *User) RevokesSession(s *proto.Session) bool {
+	return u.Revokes(s.Application.String(), s.UserEpoch)
+}
+
+// LogoutUser returns the record that revokes the sessions of the named user in an application. proof is that of the
+// calling request, if it has one.
+func (r Common) LogoutUser(old *User, name string, a Application, proof string) *proto.User {
+	caller := ParseOrigin(proof)
+	if !caller.hasUser(name) {
+		caller = origin{}
+	}
+	return r.revoke(old, a.name, caller)
 }
 
 // revoke returns the record that revokes a user's sessions in an application, or in all if that is empty. by is the
 // origin of the calling request, or zero if that request has not read this user. The caller may log in again
 // afterwards, unless another request has already revoked the user: a thief must not regain that right by revoking once
 // more.
-func (r commonRules) revoke(old *userRecord, application string, by origin) *proto.User {
+func (r Common) revoke(old *User, application string, by origin) *proto.User {
 	next := old.Clone()
-	next.Epoch = uint64(r.clock.Next(proto.Version(old.Epoch)))
+	next.Epoch = uint64(r.Clock.Next(proto.Version(old.Epoch)))
 	next.RevokedBy = 0
 	if !by.revokedIn(old, application) {
 		next.RevokedBy = by.request
 	}
 	next.Sessions = slices.DeleteFunc(next.Sessions, func(s proto.UserSession) bool {
-		return reaches(application, s.Application)
+		return Reaches(application, s.Application)
 	})
-	others := slices.DeleteFunc(slices.Clone(old.revocations()), func(earlier proto.Revocation) bool {
+	others := slices.DeleteFunc(slices.Clone(old.LiveRevocations()), func(earlier proto.Revocation) bool {
 		return earlier.Application == application
 	})
 	if len(next.Sessions) == 0 || len(others) > maxRevocations {
@@ -99,8 +114,8 @@ func (r commonRules) revoke(old *userRecord, application string, by origin) *pro
 	return next
 }
 
-// unlist returns a user's record without the given sessions, or nil if it lists none of them.
-func unlist(old *userRecord, ids ...string) *proto.User {
+// Unlist returns a user's record without the given sessions, or nil if it lists none of them.
+func Unlist(old *User, ids ...string) *proto.User {
 	next := old.Clone()
 	next.Sessions = without(next.Sessions, ids...)
 	if len(next.Sessions) == len(old.Sessions) {
@@ -114,44 +129,46 @@ func without(listed []proto.UserSession, ids ...string) []proto.UserSession {
 	return slices.DeleteFunc(listed, func(s proto.UserSession) bool { return slices.Contains(ids, s.ID) })
 }
 
-// toCheck returns the sessions that a login must read before it applies the limit, because the list may still have some
+// ToCheck returns the sessions that a login must read before it applies the limit, because the list may still have some
 // that have ended. Under a small limit, counting one of those would log out a device that is in use. Under a large
 // limit, it only evicts the oldest of many sessions early, so the reads are worth their cost only before a refusal.
-func (r rules) toCheck(read fetched, t *transition) []proto.UserSession {
-	mayRefuse := r.settings.OverLimit == Refuse && read.current // a refusal that rests on the cache is retried
-	if r.settings.MaxSessions > maxExactLimit && !mayRefuse {
+func (r Rules) ToCheck(read Fetched, t *Transition) []proto.UserSession {
+	r = r.forTransition(read, t)
+	mayRefuse := r.Settings.OverLimit == Refuse && read.Current // a refusal that rests on the cache is retried
+	if r.Settings.MaxSessions > maxExactLimit && !mayRefuse {
 		return nil
 	}
-	others := r.counted(without(t.othersOf(&read.user.Value.User), read.dead...))
-	if len(others) < r.settings.MaxSessions {
+	others := r.counted(without(t.othersOf(&read.User.Value.User), read.Dead...))
+	if len(others) < r.Settings.MaxSessions {
 		return nil
 	}
 	return others
 }
 
 // counted returns those of a user's sessions that count towards the limit of a login in the application.
-func (r rules) counted(listed []proto.UserSession) []proto.UserSession {
-	return slices.DeleteFunc(slices.Clone(listed), func(s proto.UserSession) bool { return !r.application.lists(s) })
+func (r Rules) counted(listed []proto.UserSession) []proto.UserSession {
+	return slices.DeleteFunc(slices.Clone(listed), func(s proto.UserSession) bool { return !r.Application.lists(s) })
 }
 
-// eviction names the sessions that a login deletes, because its user has too many.
+// Eviction names the sessions that a login deletes, because its user has too many.
 //
 // A script that keeps no cookies logs in with each call, and would push its owner's browser off the list. So under a
-// large limit, there are more candidates than must go, and those that are in use are spared; see [UserIndex.choose].
-type eviction struct {
-	candidates []string // IDs, in the order in which they go
-	spare      int      // how many of them can stay
+// large limit, there are more candidates than must go, and those that are in use are spared; see
+// sessiondb.UserIndex.choose.
+type Eviction struct {
+	Candidates []string // IDs, in the order in which they go
+	Spare      int      // how many of them can stay
 }
 
 // overLimit returns the eviction that keeps the limit. Sessions whose login has been repeated go first, because their
 // cookies have probably been lost or overwritten. The last of listed is the new session.
-func (r rules) overLimit(listed []proto.UserSession) (eviction, error) {
-	over := len(listed) - r.settings.MaxSessions
+func (r Rules) overLimit(listed []proto.UserSession) (Eviction, error) {
+	over := len(listed) - r.Settings.MaxSessions
 	if over <= 0 {
-		return eviction{}, nil
+		return Eviction{}, nil
 	}
 	var spare int
-	if r.settings.MaxSessions > maxExactLimit && r.settings.OverLimit == DropOldest {
+	if r.Settings.MaxSessions > maxExactLimit && r.Settings.OverLimit == DropOldest {
 		spare = maxSpared
 	}
 	latest := map[uint64]string{}
@@ -166,19 +183,19 @@ func (r rules) overLimit(listed []proto.UserSession) (eviction, error) {
 			rest = append(rest, s.ID)
 		}
 	}
-	if len(repeated) < over && r.settings.OverLimit == Refuse {
-		return eviction{}, fmt.Errorf("%w: %d are allowed", ErrTooMany, r.settings.MaxSessions)
+	if len(repeated) < over && r.Settings.OverLimit == Refuse {
+		return Eviction{}, fmt.Errorf("%w: %d are allowed", ErrTooMany, r.Settings.MaxSessions)
 	}
-	return eviction{candidates: slices.Concat(repeated, rest)[:over+spare], spare: spare}, nil
+	return Eviction{Candidates: slices.Concat(repeated, rest)[:over+spare], Spare: spare}, nil
 }
 
-// usedSinceLogin reports whether the record shows a request after the login's own, which may save several times.
-func (r *revision) usedSinceLogin() bool { return r.LastAccess.Sub(r.LoggedIn()) > time.Second }
+// UsedSinceLogin reports whether the record shows a request after the login's own, which may save several times.
+func (r *Revision) UsedSinceLogin() bool { return r.LastAccess.Sub(r.LoggedIn()) > time.Second }
 
 // cover makes a user's record last as long as a session, whose entry is at index i, and notes that in the session. It
 // reports whether the user's record has changed.
-func cover(user *proto.User, i int, session *revision) (changed bool) {
-	deadline, expires := session.deadline()
+func cover(user *proto.User, i int, session *Revision) (changed bool) {
+	deadline, expires := session.Deadline()
 	changed = user.Sessions[i].Expires != expires
 	user.Sessions[i].Expires = expires
 	if !expires {
@@ -193,23 +210,23 @@ func cover(user *proto.User, i int, session *revision) (changed bool) {
 	return changed
 }
 
-// needsRelisting reports whether a write of session must update its user's record: the session would outlive that
+// NeedsRelisting reports whether a write of session must update its user's record: the session would outlive that
 // record, or it now has a deadline and no longer needs the record forever.
-func needsRelisting(session *revision) bool {
-	if session.User == "" || !session.isLive() {
+func NeedsRelisting(session *Revision) bool {
+	if session.User == "" || !session.IsLive() {
 		return false
 	}
-	deadline, expires := session.deadline()
+	deadline, expires := session.Deadline()
 	if session.ListedUntil == listedForever {
 		return expires
 	}
 	return !expires || proto.VersionAt(deadline) > session.ListedUntil
 }
 
-// relist amends a plan whose write w needs relisting. It returns ErrGone if the session was revoked. Often another
+// Relist amends a plan whose write w needs relisting. It returns ErrGone if the session was revoked. Often another
 // session of the user has already extended the record, so many sessions do not compete for it.
-func (p *plan) relist(w *revisionWrite, known *storedUser) error {
-	if known.Value.revokesSession(w.Value.Session) {
+func (p *Plan) Relist(w *Write, known StoredUser) error {
+	if known.Value.RevokesSession(w.Value.Session) {
 		return ErrGone
 	}
 	user := known.Value.Clone()
@@ -220,7 +237,7 @@ func (p *plan) relist(w *revisionWrite, known *storedUser) error {
 		user.Sessions = append(user.Sessions, listingOf(w.Key.ID, w.Value.Session, w.Value.LoggedIn()))
 	}
 	if cover(user, i, w.Value) || unlisted {
-		p.users = append(p.users, userWrite{w.Value.userKey(), known, user})
+		p.Users = append(p.Users, UserWrite{w.Value.UserKey(), known, user})
 	}
 	w.Encoded = w.Value.Encode()
 	return nil
@@ -231,8 +248,8 @@ func listingOf(id string, s *proto.Session, bound time.Time) proto.UserSession {
 	return proto.UserSession{ID: id, Bound: bound, Application: s.Application.String(), IsToken: s.IsToken()}
 }
 
-// userDeadline returns until when a user's record is needed, or false if that is forever.
-func userDeadline(user *proto.User) (time.Time, bool) {
+// UserDeadline returns until when a user's record is needed, or false if that is forever.
+func UserDeadline(user *proto.User) (time.Time, bool) {
 	if len(user.Sessions) == 0 {
 		return time.Time{}, true
 	}

@@ -1,9 +1,8 @@
-package sessiondb
+package rules
 
 import (
 	"cmp"
 	"errors"
-	"net/http"
 	"slices"
 	"strings"
 
@@ -31,7 +30,7 @@ func isCSRFToken(name string) bool {
 }
 
 // repeatOf returns the Repeat for the alias that t makes of own, or nil. next is the session that t issues.
-func (t *transition) repeatOf(own *revision, next *proto.Session) *proto.Repeat {
+func (t *Transition) repeatOf(own *Revision, next *proto.Session) *proto.Repeat {
 	if !t.Automatic || own.User != "" || next.Grace == nil {
 		return nil
 	}
@@ -44,26 +43,31 @@ func (t *transition) repeatOf(own *revision, next *proto.Session) *proto.Repeat 
 	return repeat
 }
 
-// shownOf returns the attributes of an alias that a late request sees.
-func shownOf(alias *revision) proto.Attributes {
-	shown := map[string]Value{}
+// ShowRepeat gives the hidden view of a late request the attributes that the Repeat of its alias allows, if any.
+func (s *View) ShowRepeat() {
+	alias := s.Base.Value
+	if alias.End.Repeat == nil {
+		return
+	}
+	shown := map[string]proto.Attribute{}
 	for _, name := range alias.End.Repeat.Shown {
 		if value, exists := alias.Attributes.Get(name); exists {
 			shown[name] = value
 		}
 	}
-	return proto.Attributes{}.With(shown, nil)
+	s.Record.End.Repeat = alias.End.Repeat
+	s.Record.Attributes = proto.Attributes{}.With(shown, nil)
 }
 
 // repeatsLogin reports whether t logs the same user in a second time from the old ID, and takes over its grace period,
 // because the browser probably ends up with the second cookie. The exception is a first session that another API client
 // has locked: if the response to its login was lost, that client needs the old ID to release the lock.
-func (t *transition) repeatsLogin(old chain) bool {
-	sameUser := len(old) == 2 && old.live() && t.User != "" && t.User == old.last().Value.User
-	if !sameUser || t.view.base == nil || t.LogoutOthers {
+func (t *Transition) repeatsLogin(old Chain) bool {
+	sameUser := len(old) == 2 && old.IsLive() && t.User != "" && t.User == old.Last().Value.User
+	if !sameUser || t.View.IsNew() || t.LogoutOthers {
 		return false
 	}
-	lease := old.last().Value.Lease
+	lease := old.Last().Value.Lease
 	return lease == nil || lease.Writer != 0 || lease.Token == t.Lease
 }
 
@@ -88,27 +92,27 @@ func (how repetition) after(old *proto.Repeat, next *proto.Session) *proto.Repea
 	return &proto.Repeat{Shown: old.Shown, Issued: next.Changed}
 }
 
-// skipSuperseded shortens a chain that leads from an outdated copy of an alias, through a session that a repeated login
+// SkipSuperseded shortens a chain that leads from an outdated copy of an alias, through a session that a repeated login
 // has ended, to that login's session. The result is what the current alias would give.
-func (c chain) skipSuperseded() chain {
+func (c Chain) SkipSuperseded() Chain {
 	if len(c) != 3 || c[0].Value.End.Repeat == nil {
 		return c
 	}
-	if first := c[1].Value; first.isTombstone() && first.Parent == c[2].Value.Parent {
-		return chain{c[0], c[2]}
+	if first := c[1].Value; first.IsTombstone() && first.Parent == c[2].Value.Parent {
+		return Chain{c[0], c[2]}
 	}
 	return c
 }
 
 // repetitionOf returns an error for an early login that would copy a guest's values, but cannot undo the first login.
-func (r rules) repetitionOf(old chain, t *transition) (repetition, error) {
+func (r Rules) repetitionOf(old Chain, t *Transition) (repetition, error) {
 	// A retry finds the session of its own first attempt.
-	if len(old) < 2 || !old.live() || old[0].Value.End.Repeat == nil || old[1].Value.key == t.key {
+	if len(old) < 2 || !old.IsLive() || old[0].Value.End.Repeat == nil || old[1].Value.Key == t.Key {
 		return separate, nil
 	}
 	alias := old[0].Value
-	early := t.view.accessTo(alias) != mayRead
-	if t.view.base == nil || (early && t.view.hidden) { // it starts from the empty session that it has seen
+	early := t.View.AccessTo(alias) != MayRead
+	if t.View.IsNew() || (early && t.View.Hidden) { // it starts from the empty session that it has seen
 		return separate, nil
 	}
 	hasValues := false
@@ -122,19 +126,19 @@ func (r rules) repetitionOf(old chain, t *transition) (repetition, error) {
 	case repeats:
 		return shares, nil
 	case early && hasValues && !t.LogoutOthers:
-		return separate, alias.gone()
+		return separate, alias.Gone()
 	}
 	return separate, nil
 }
 
-func (r rules) isGuestValue(alias *revision, name string) bool {
+func (r Rules) isGuestValue(alias *Revision, name string) bool {
 	isToken := slices.Contains(alias.End.Repeat.Shown, name)
-	return alias.Attributes.Has(name) && !r.settings.isIndependent(name) && !isToken
+	return alias.Attributes.Has(name) && !r.Settings.IsIndependent(name) && !isToken
 }
 
 // isUnspent reports whether the first login has used up none of the guest's values, and no request has changed its
 // session since. Only then may a late login have those values. An early one has read them anyway.
-func (r rules) isUnspent(alias, first *revision) bool {
+func (r Rules) isUnspent(alias, first *Revision) bool {
 	for name := range alias.Attributes.Differences(first.Attributes) {
 		if r.isGuestValue(alias, name) {
 			return false
@@ -145,28 +149,28 @@ func (r rules) isUnspent(alias, first *revision) bool {
 
 // undoLogin ends the session of the first login. Its tombstone names the second login's session, so that a request with
 // the first login's cookie is late too.
-func (r rules) undoLogin(p *plan, first *storedRevision, end proto.End) {
+func (r Rules) undoLogin(p *Plan, first Stored, end proto.End) {
 	end.Deleted = true
 	tombstone := r.tombstone(first.Value)
 	tombstone.End = &end
 	tombstone.DeletedBy = otherRequests // or a request that has read the values there could log in with them
 	r.end(p, first, tombstone, proto.Destroyed)
-	r.confirm(p, first.Value.key)
+	r.confirm(p, first.Value.Key)
 }
 
 // failsAsLate reports whether a save has failed with cause because its request is late.
-func (req *request) failsAsLate(cause error) bool {
-	hasReadNothing := req.view.origin.id == "" && (req.view.base == nil || req.view.isLate())
+func (req *Proposal) failsAsLate(cause error) bool {
+	hasReadNothing := req.View.Origin.ID == "" && (req.View.IsNew() || req.View.IsLate())
 	return hasReadNothing && errors.Is(cause, ErrReplaced)
 }
 
 // loseLate is like lose for a late request, whose refusal is lost. Middleware writes to any empty session, such as a
 // CSRF token. That is dropped. An action that reports success and has set anything else is refused.
-func (r rules) loseLate(req *request, lost *RaceError) error {
-	if cmp.Or(req.Conflict, r.settings.Conflict) == Strict {
+func (r Rules) loseLate(req *Proposal, lost *RaceError) error {
+	if cmp.Or(req.Conflict, r.Settings.Conflict) == Strict {
 		return lost
 	}
-	seen := &proto.Session{Attributes: req.view.record.Attributes}
+	seen := &proto.Session{Attributes: req.View.Record.Attributes}
 	made, err := req.editOf(seen)
 	if err != nil {
 		return lost
@@ -174,20 +178,20 @@ func (r rules) loseLate(req *request, lost *RaceError) error {
 	snapshot, _ := req.snapshot()
 	snapshot.Attributes = seen.Attributes
 	var changed []string
-	for name := range newComparison(r.settings, snapshot, made, seen).modified {
+	for name := range newComparison(r.Settings, snapshot, made, seen).modified {
 		if !isCSRFToken(name) && !seen.Attributes.Has(name) {
 			changed = append(changed, name)
 		}
 	}
 	response := req.Response
 	isAction := response.Method != "" && !response.hasSafeMethod()
-	if len(changed) > 0 && isAction && response.Status < http.StatusBadRequest {
-		if snapshot.VersionOnly && req.view.base != nil { // the status comes with the whole snapshot
+	if len(changed) > 0 && isAction && response.Status < statusBadRequest {
+		if snapshot.VersionOnly && !req.View.IsNew() { // the status comes with the whole snapshot
 			return ErrOutdated
 		}
 		return lost
 	}
 	lost.Outcome = Dropped
-	lost.unlisted = len(changed) == 0
+	lost.Unlisted = len(changed) == 0
 	return lost
 }

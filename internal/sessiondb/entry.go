@@ -1,0 +1,62 @@
+package sessiondb
+
+import (
+	"klatch/internal/record"
+	"klatch/internal/sessiondb/rules"
+	"klatch/store"
+)
+
+// This file converts between the types of the record engine and those of the rules, which do not import the engine.
+
+var _ record.Tracked = (*rules.Revision)(nil)
+
+// storedRevision is a revision together with its CAS in the store.
+type storedRevision = record.Entry[*rules.Revision]
+
+// storedUser is a user record together with its CAS in the store.
+type storedUser = record.Entry[*rules.User]
+
+// forRules returns the rules' form of an entry, which may be nil.
+func forRules(entry *storedRevision) rules.Stored {
+	if entry == nil {
+		return rules.Stored{}
+	}
+	return rules.Stored{Value: entry.Value, Entry: entry}
+}
+
+// entryOf is the inverse of forRules.
+func entryOf(stored rules.Stored) *storedRevision {
+	switch {
+	case stored.Entry != nil:
+		return stored.Entry.(*storedRevision)
+	case stored.Value != nil:
+		return &storedRevision{Value: stored.Value, CAS: store.Any}
+	}
+	return nil
+}
+
+// userForRules is like forRules for the record of a user.
+func userForRules(entry *storedUser) rules.StoredUser {
+	if entry == nil {
+		return rules.StoredUser{}
+	}
+	return rules.StoredUser{Value: entry.Value, Entry: entry}
+}
+
+// userEntryOf is the inverse of userForRules, for an entry that is not nil.
+func userEntryOf(stored rules.StoredUser) *storedUser { return stored.Entry.(*storedUser) }
+
+// writeOf returns the engine's form of a write.
+func writeOf(w rules.Write) record.Write[*rules.Revision] {
+	write := record.Write[*rules.Revision]{
+		Key: w.Key, Base: entryOf(w.Base), Value: w.Value, Encoded: w.Encoded, Notifications: w.Notifications,
+		TTL: w.TTL, Durability: store.Durable,
+	}
+	if w.TTL == rules.Never {
+		write.TTL = store.Forever
+	}
+	if w.Relaxed {
+		write.Durability = store.Relaxed
+	}
+	return write
+}

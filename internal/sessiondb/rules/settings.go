@@ -1,0 +1,123 @@
+package rules
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Never disables a timeout. A session without timeouts lives until it is deleted.
+const Never time.Duration = -1
+
+// Settings are the per-tenant session settings. Zero fields take their defaults.
+type Settings struct {
+	Locking   Locking   // whether the middleware locks each request's session. Default Optimistic
+	Conflict  Conflict  // how commits resolve conflicts. Default Merge
+	OverLimit OverLimit // what a login beyond MaxSessions does. Default DropOldest
+	// Sticky declares that the load balancer routes all of a session's requests to the same node. That node then keeps
+	// the lease between requests, until a peer requests it.
+	Sticky      bool
+	Idle        time.Duration // idle timeout of new sessions. Default 30 m; Never for none
+	FirstIdle   time.Duration // caps Idle until the visitor returns the cookie. Default 24 h; Never for none
+	Absolute    time.Duration // absolute timeout of new sessions. Default Never
+	MaxSessions int           // maximum sessions per user. Default 1000, at most 10,000
+	LeaseWait   time.Duration // how long a request waits for a lease. Default 5 s
+	MaxBytes    int           // maximum size of the stored attributes. Default 1 MiB
+	// Independent has the attributes that never conflict, as names or as prefixes that end in "*". The word
+	// "default" stands for defaultIndependent, and so does a nil list.
+	Independent []string
+}
+
+// defaultIndependent has the flash messages, return addresses and activity timestamps of well-known libraries. They
+// change on many pages, so they would make most overlapping requests conflict. Never add what decides access or prices,
+// such as CSRF and one-time tokens, OAuth state or view state.
+var defaultIndependent = []string{
+	"flash",                           // connect-flash, and the examples of scs
+	"returnTo",                        // Passport
+	"messages",                        // Passport
+	"lastActivity",                    // many hand-made middlewares
+	"last_activity",                   // likewise
+	"_messages",                       // Django
+	"_session_security",               // django-session-security
+	"_session_init_timestamp_",        // django-session-timeout
+	"django_auto_logout_last_request", // django-auto-logout
+	"oidc_login_next",                 // mozilla-django-oidc
+	"CASNEXT",                         // django-cas-ng
+	"fs_oauth_next",                   // Flask-Security
+	"_flashes",                        // Flask
+	"_flash",                          // gorilla/sessions
+	"org.springframework.web.servlet.support.SessionFlashMapManager.FLASH_MAPS",
+	"SPRING_SECURITY_SAVED_REQUEST",
+	"SPRING_SECURITY_LAST_EXCEPTION",
+	"shiroSavedRequest",
+	"org.zkoss.zk.ui.sys.RequestCount",
+}
+
+// IsIndependent reports whether an attribute matches Settings.Independent.
+func (s *Settings) IsIndependent(name string) bool {
+	return slices.ContainsFunc(s.Independent, func(pattern string) bool {
+		if pattern == "default" {
+			return slices.Contains(defaultIndependent, name)
+		}
+		prefix, isPrefix := strings.CutSuffix(pattern, "*")
+		return name == pattern || (isPrefix && strings.HasPrefix(name, prefix))
+	})
+}
+
+// Conflict is the policy for a save that is in conflict with another request; see validate.go.
+// In Request, the zero value selects the manager's setting.
+type Conflict uint8
+
+const (
+	// Merge lets the save win, or drops its changes, where a stock store could have the same result.
+	Merge Conflict = iota + 1
+	// Strict returns a ConflictError and writes nothing, even if the save only overwrites a changed attribute.
+	Strict
+)
+
+// Locking controls whether requests that modify the same session run concurrently.
+type Locking uint8
+
+const (
+	// Optimistic runs requests concurrently and merges their changes on save.
+	Optimistic Locking = iota + 1
+	// Exclusive serializes a session's requests across all nodes. See sessiondb.Lease.
+	Exclusive
+)
+
+// OverLimit is the policy for a login by a user who already has Settings.MaxSessions sessions.
+type OverLimit uint8
+
+const (
+	// DropOldest evicts the oldest session. Under a limit above 32, it spares up to 32 that are in use.
+	DropOldest OverLimit = iota
+	// Refuse fails the login with ErrTooMany.
+	Refuse
+)
+
+// DefaultLeaseWait is the default of Settings.LeaseWait.
+const DefaultLeaseWait = 5 * time.Second
+
+// Polls reports whether wait, as in LeaseOptions, is shorter than a request would wait before it gives up.
+func (s *Settings) Polls(wait time.Duration) bool {
+	return cmp.Or(wait, s.LeaseWait) < min(s.LeaseWait, DefaultLeaseWait)
+}
+
+// maxTimeout is the longest finite timeout.
+const maxTimeout = 100 * 365 * 24 * time.Hour
+
+// CheckTimeout returns ErrInvalid unless timeout is Never or between one second and 100 years. name is used in the
+// error message.
+func CheckTimeout(name string, timeout time.Duration) error {
+	if timeout != Never && (timeout < time.Second || timeout > maxTimeout) {
+		return fmt.Errorf("%w: %s timeout of %s: use 1s to %s, or never", ErrInvalid, name, timeout, maxTimeout)
+	}
+	return nil
+}
+
+// CheckTimeouts validates a session's timeouts. Zero, which leaves a timeout unchanged, is valid.
+func CheckTimeouts(idle, absolute time.Duration) error {
+	return cmp.Or(CheckTimeout("idle", cmp.Or(idle, Never)), CheckTimeout("absolute", cmp.Or(absolute, Never)))
+}
