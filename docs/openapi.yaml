@@ -508,13 +508,21 @@ paths:
       The session identified by a browser's cookie. Send the cookie's value in `Klatch-Session`; the operations are
       otherwise the same as for `/v1/sessions/{id}`. If a response includes `Klatch-Set-Cookie`, forward its value to
       the browser as `Set-Cookie`.
-    parameters: [{ $ref: "#/components/parameters/Session" }, { $ref: "#/components/parameters/Application" }]
+    parameters:
+      - $ref: "#/components/parameters/Session"
+      - $ref: "#/components/parameters/Application"
+      - $ref: "#/components/parameters/Action"
+      - $ref: "#/components/parameters/Turn"
     get: { <<: *getSession, operationId: getCurrentSession }
     patch: { <<: *updateSession, operationId: updateCurrentSession }
     put: { <<: *replaceSession, operationId: replaceCurrentSession }
     delete: { <<: *deleteSession, operationId: deleteCurrentSession }
   /v1/session/save:
-    parameters: [{ $ref: "#/components/parameters/Session" }, { $ref: "#/components/parameters/Application" }]
+    parameters:
+      - $ref: "#/components/parameters/Session"
+      - $ref: "#/components/parameters/Application"
+      - $ref: "#/components/parameters/Action"
+      - $ref: "#/components/parameters/Turn"
     post: { <<: *saveSession, operationId: saveCurrentSession }
   /v1/session/add:
     parameters: [{ $ref: "#/components/parameters/Session" }, { $ref: "#/components/parameters/Application" }]
@@ -527,8 +535,25 @@ paths:
     post: { <<: *acquireLock, operationId: acquireCurrentLock }
     put: { <<: *renewLock, operationId: renewCurrentLock }
     delete: { <<: *releaseLock, operationId: releaseCurrentLock }
-  /v1/session/rotate:
+  /v1/session/turn:
     parameters: [{ $ref: "#/components/parameters/Session" }, { $ref: "#/components/parameters/Application" }]
+    delete:
+      operationId: returnTurn
+      security: [{ token: [write] }]
+      summary: End the turn of an action that has not ended it with a save
+      parameters:
+        - { $ref: "#/components/parameters/Action" }
+        - { $ref: "#/components/parameters/Turn" }
+      responses:
+        "204": { description: "The turn has ended, or its time was up." }
+        "400": { $ref: "#/components/responses/Problem" }
+        "404": { $ref: "#/components/responses/Problem" }
+  /v1/session/rotate:
+    parameters:
+      - $ref: "#/components/parameters/Session"
+      - $ref: "#/components/parameters/Application"
+      - $ref: "#/components/parameters/Action"
+      - $ref: "#/components/parameters/Turn"
     post:
       operationId: rotateCurrentSession
       security: [{ token: [write] }]
@@ -1738,6 +1763,20 @@ components:
       required: true
       description: The secret that the caller has tied to a "remember me" cookie.
       schema: { type: string }
+    Action:
+      name: Klatch-Action
+      in: header
+      description: |
+        Names a web request that takes its session's turn: an ID of up to 64 characters, its method and its path. A read
+        then asks for the turn, and a save protects its changes from older snapshots.
+      schema: { type: string, pattern: "^[!-~]{1,64} (POST|PUT|PATCH|DELETE) /[!-~]*$" }
+    Turn:
+      name: Klatch-Turn
+      in: header
+      description: |
+        In a read, `wait` waits up to eight seconds for a turn that was `busy`; 304 then means that the first read stands.
+        In a write, the ticket from the read's `Klatch-Turn`, with `;end` if the web request will not save again.
+      schema: { type: string }
     Proof:
       name: Klatch-Proof
       in: header
@@ -2112,6 +2151,13 @@ components:
         version: { $ref: "#/components/schemas/Version" }
         saved: { $ref: "#/components/schemas/Version", description: From the response to the request's last save. }
         bookkeeping: { type: array, items: { type: string }, maxItems: 32, description: These never conflict. }
+        stamps:
+          { type: array, items: { type: string }, maxItems: 32, description: The binary writes that are times or tokens. }
+        libraries:
+          type: array
+          items: { type: string }
+          maxItems: 32
+          description: With `passport`, the attribute `messages` is independent by default.
         dryRun:
           type: boolean
           description: Validates a save, and writes nothing. It needs a lock, and excludes `clear`, `user` and `release`.

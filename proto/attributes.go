@@ -300,6 +300,21 @@ func (a Attributes) Has(name string) bool {
 	return ok
 }
 
+// SizeOf returns the length of the named attribute's data, or 0 if it does not exist. It expands nothing.
+func (a Attributes) SizeOf(name string) int {
+	if i, ok := a.find(name); ok {
+		return a.at(i).size()
+	}
+	return 0
+}
+
+// SameValue reports whether the named attribute is equal in a and other, or exists in neither.
+func (a Attributes) SameValue(name string, other Attributes) bool {
+	i, here := a.find(name)
+	j, there := other.find(name)
+	return here == there && (!here || a.at(i).sameValue(other.at(j)))
+}
+
 // Get returns the named attribute and whether it exists.
 func (a Attributes) Get(name string) (Attribute, bool) {
 	i, ok := a.find(name)

@@ -8,7 +8,7 @@ import (
 const (
 	sessionSchema   = 2
 	sessionFields   = 29
-	sessionAppended = 4
+	sessionAppended = 5
 	leaseFields     = 5
 	endFields       = 4
 	graceFields     = 4
@@ -121,6 +121,10 @@ type Session struct {
 	Application Name
 	Remember    *RememberMe // nil for most sessions
 
+	// ActionChange is the version of the last real change by a request that asks for turns, or 0. Nodes of 0.3.0
+	// preserve this field, but neither set nor respect it.
+	ActionChange Version
+
 	newer *NewerElements
 }
 
@@ -222,7 +226,7 @@ func (s *Session) wire(c *Codec) {
 	if c.Appended(1) {
 		c.Version(&s.LockedChange)
 	}
-	if c.Appended(3) {
+	if c.Appended(4) {
 		c.name(&s.Application)
 		if optional(c, &s.Remember, rememberFields) {
 			c.String(&s.Remember.Token)
@@ -233,6 +237,7 @@ func (s *Session) wire(c *Codec) {
 			c.strings(&end.Repeat.Shown)
 			c.Version(&end.Repeat.Issued)
 		}
+		c.Version(&s.ActionChange)
 	}
 	c.Newer(&s.newer)
 }

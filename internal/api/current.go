@@ -113,6 +113,7 @@ func (c Call) login(ch *change, save loginFunc) error {
 	if err != nil {
 		return err
 	}
+	c.endTurn()
 	body := sessionBody{Session: s, seen: ch.Seen, result: ch.result(s.LastSave())}
 	if ch.logsOut() {
 		body.minimal = c.reserveSession(s) != nil // nothing may keep a logout out

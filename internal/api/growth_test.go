@@ -35,6 +35,7 @@ var samples = map[string][]string{
 	"POST /v1/sessions/{id}/lock":   {""},
 	"PUT /v1/sessions/{id}/lock":    {""},
 	"DELETE /v1/sessions/{id}/lock": {""},
+	"DELETE /v1/session/turn":       {""},
 	"POST /v1/sessions/{id}/rotate": {`{"user":"bob"}`},
 
 	"PUT /v1/sessions/{id}/remember": {
@@ -183,6 +184,10 @@ func prepareRoute(r *rig, route, body string, d data, n int) func() {
 	method, path, _ := strings.Cut(route, " ")
 	if strings.HasSuffix(path, "/lock") && method != "POST" {
 		header.Set(lockHeader, must("POST", created.Get("Location")+"/lock", "").Get(lockHeader))
+	}
+	if strings.HasSuffix(path, "/turn") {
+		header.Set(actionHeader, "1 POST /cart")
+		header.Set(turnHeader, ticketPrefix+"n1")
 	}
 	path = strings.NewReplacer("/v1/sessions/{id}", created.Get("Location"), "{id}", "bob", "{name}", "bob",
 		"{receipt}", strings.Repeat("a", 27)+".1", "/v1/events", "/v1/events?topic=tenant").Replace(path)

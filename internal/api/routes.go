@@ -24,6 +24,8 @@ func tenantRoutes() Routes {
 		"POST /v1/sessions":       ofChange(Call.createSession, "confirm").writing(proto.KindSession),
 		"POST /v1/session/rotate": ofChange(Call.rotateSession, ofRotate...).withCookie().loggingOut(ifAsked),
 
+		"DELETE /v1/session/turn": ofTenant(access.Write, Call.returnTurn).withoutLimits(),
+
 		"PUT /v1/session/remember": ofChange(Call.rememberSession).withCookie().writing(proto.KindSession),
 		"GET /v1/remember":         ofTenant(access.Read, Call.getRemembered).withoutValues(),
 		"DELETE /v1/remember":      ofChange(Call.forgetToken).loggingOut(always),

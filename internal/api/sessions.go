@@ -18,6 +18,7 @@ import (
 	"klatch/internal/http/problem"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/actions"
 	"klatch/internal/sessiondb/races"
 	"klatch/internal/sessiondb/rules"
 	"klatch/proto"
@@ -117,10 +118,37 @@ func (c Call) getSession() error {
 	if err != nil {
 		return err
 	}
-	s, err := c.sessions.Load(c.Context(), c.id, load)
+	a, err := c.action()
 	if err != nil {
 		return err
 	}
+	var s *sessiondb.Session
+	switch {
+	case a == nil:
+		s, err = c.sessions.Load(c.Context(), c.id, load)
+	case c.Request.Header.Get(turnHeader) != turnWait:
+		s, err = c.loadInTurn(a, load)
+	default:
+		defer c.allowWait(actions.MaxWait)()
+		s = c.loadAfterWait(a, load)
+	}
+	switch {
+	case err != nil:
+		return err
+	case s == nil:
+		c.W.WriteHeader(http.StatusNotModified)
+		return nil
+	}
+	err = c.writeLoaded(s)
+	if err != nil && a != nil { // a client takes no ticket from an error
+		a.Return()
+		c.W.Header().Del(turnHeader)
+	}
+	return err
+}
+
+// writeLoaded responds to a read.
+func (c Call) writeLoaded(s *sessiondb.Session) error {
 	c.setETag(s.Version())
 	if c.clientHas(s.Version()) && !s.UnderOldID() { // a rotation changes the body, but not the version
 		c.setProof(s)
@@ -158,6 +186,11 @@ func (c Call) save(ch *change) error {
 	if err != nil {
 		return err
 	}
+	a, err := c.action()
+	if err != nil {
+		return err
+	}
+	req.Action = a != nil
 	defer c.allowWait(req.Wait)()
 	body := sessionBody{seen: ch.Seen}
 	apply := func(s *sessiondb.Session) error {
@@ -177,6 +210,9 @@ func (c Call) save(ch *change) error {
 		body.result = ch.result(rules.Repeated())
 		body.previous = 0 // other writes may have followed
 		body.Session, err = c.loadApplied()
+	}
+	if a != nil {
+		c.savedInTurn(a, ch, body.Session, err)
 	}
 	if err != nil {
 		return err
@@ -257,6 +293,7 @@ func (c Call) deleteSession() error {
 	if deleted.Intact && c.operation == nil { // a replay could not repeat the header
 		c.SetHeader("Klatch-Last-Version", deleted.Last.Version().String())
 	}
+	c.endTurn()
 	c.finishLogout(deleted.Unconfirmed)
 	return c.noContent()
 }

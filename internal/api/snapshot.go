@@ -24,6 +24,8 @@ type snapshotBody struct {
 	Version     string   `json:"version"`
 	Saved       string   `json:"saved"`
 	Bookkeeping []string `json:"bookkeeping"`
+	Stamps      []string `json:"stamps"`
+	Libraries   []string `json:"libraries"`
 	DryRun      bool     `json:"dryRun"`
 	Waited      bool     `json:"waited"`
 
@@ -91,12 +93,15 @@ func (b *snapshotBody) decode(trailer []byte) (*rules.Snapshot, error) {
 			`send decimal versions from earlier responses.`)
 	case b.Listed != "" && b.Listed != "names" && b.Listed != "values":
 		return nil, problem.BadRequest(`Field "snapshot.listed": use "names" or "values".`)
-	case len(b.Bookkeeping) > maxBookkeeping:
-		return nil, problem.BadRequest(`Field "snapshot.bookkeeping" may have %d names.`, maxBookkeeping)
+	case max(len(b.Bookkeeping), len(b.Stamps), len(b.Libraries)) > maxBookkeeping:
+		return nil, problem.BadRequest(`Fields "snapshot.bookkeeping", "snapshot.stamps" and "snapshot.libraries" `+
+			`may have %d names each.`, maxBookkeeping)
 	}
 	snapshot := &rules.Snapshot{
 		Position:    rules.Position{Version: version, Saved: saved},
 		Bookkeeping: b.Bookkeeping,
+		Stamps:      b.Stamps,
+		Libraries:   rules.Libraries{Others: b.Libraries},
 		VersionOnly: b.Attributes == nil,
 		ByAttribute: b.ByAttribute,
 		DryRun:      b.DryRun,

@@ -17,11 +17,11 @@ type APIMember struct {
 }
 
 // ID identifies this node to clients. It is empty until the node has reached its store.
-func (n *Node) ID() string { return n.idOf(n.config.Name) }
+func (n *Node) ID() string { return n.storage.idOf(n.config.Name) }
 
 // idOf returns CLUSTER-NODE. The first part lets a client notice that its URLs lead to different stores.
-func (n *Node) idOf(name string) string {
-	storeID := n.storage.identity.ID()
+func (s *storage) idOf(name string) string {
+	storeID := s.identity.ID()
 	if storeID == "" {
 		return ""
 	}
@@ -43,7 +43,7 @@ func (n *Node) APIMembers(client string) (members []APIMember, known bool) {
 		sameHost := ipOf(client).IsLoopback() && ipOf(e.Gossip) == here
 		if sameHost || !ipOf(e.Address).IsLoopback() {
 			name := e.Node.Node
-			members = append(members, APIMember{name, n.idOf(name), e.Address, e.ServerName})
+			members = append(members, APIMember{name, n.storage.idOf(name), e.Address, e.ServerName})
 		}
 	}
 	return members, n.config.HTTP == "" || len(endpoints) > 0 && n.ID() != ""

@@ -294,11 +294,14 @@ func (n *Node) stop() error {
 	return nil
 }
 
-// interruptWaiters cancels requests that would delay shutdown: event streams immediately, and session lock
-// waits after lockTimeout.
+// interruptWaiters cancels requests that would delay shutdown: event streams immediately, and waits for a session's
+// lock or turn after lockTimeout.
 func (n *Node) interruptWaiters(ctx context.Context) error {
 	n.events.Close()
-	timer := time.AfterFunc(lockTimeout, n.sessions.Locker().StopWaiting)
+	timer := time.AfterFunc(lockTimeout, func() {
+		n.sessions.Locker().StopWaiting()
+		n.sessions.Turns().StopWaiting()
+	})
 	context.AfterFunc(ctx, func() { timer.Stop() })
 	return nil
 }

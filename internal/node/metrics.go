@@ -128,8 +128,12 @@ func writeSessionMetrics(s sessiondb.Stats, out metrics.Writer) {
 		float64(s.Waiting))
 	const name = "klatch_lock_wait_duration_seconds"
 	const help = "Time spent waiting for a session lock, by holder: a local request, or another node or client."
-	out.Histogram(name, help, s.WaitedForTurn, "holder", "request")
+	out.Histogram(name, help, s.WaitedInQueue, "holder", "request")
 	out.Histogram(name, help, s.WaitedForLease, "holder", "other")
+	const turns = "klatch_turn_wait_duration_seconds"
+	const turnsHelp = "Time that actions have waited for their session's turn, and whether they were granted it or gave up."
+	out.Histogram(turns, turnsHelp, s.WaitedForTurn, "result", "granted")
+	out.Histogram(turns, turnsHelp, s.WaitedInVain, "result", "gave-up")
 }
 
 func writeClusterMetrics(c *cluster.Cluster, out metrics.Writer) {

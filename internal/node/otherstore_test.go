@@ -35,7 +35,7 @@ func TestIDNamesTheClusterAndTheNode(t *testing.T) {
 	b := startWithStore(t, filepath.Join(dir, "secret"), "n1", filepath.Join(dir, "b.db"))
 	awaitState(t, b, "ready")
 	cluster, _, _ := strings.Cut(a.ID(), "-")
-	if peer := a.idOf("n2"); peer == a.ID() || !strings.HasPrefix(peer, cluster+"-") {
+	if peer := a.storage.idOf("n2"); peer == a.ID() || !strings.HasPrefix(peer, cluster+"-") {
 		t.Errorf("a peer of %s has the ID %s, want only the same first part", a.ID(), peer)
 	}
 	if strings.HasPrefix(b.ID(), cluster) {

@@ -14,6 +14,7 @@ import (
 	"klatch/internal/purge"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/actions"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -101,6 +102,7 @@ func (s *services) startRecords(onStop *closers) (err error) {
 		Gone: s.publisher.IncarnationExited, Serving: s.publisher.Serving,
 		Writable:  func(key proto.Key) error { return store.Writable(s.storage.driver, key) },
 		OnNoUsers: s.warnOfNoUsers, OnConflict: s.warnOfConflict,
+		Turns: actions.Options{Peers: s.publisher, IDOf: s.storage.idOf},
 	})
 	if err != nil {
 		return err

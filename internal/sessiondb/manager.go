@@ -7,8 +7,10 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/actions"
 	"klatch/internal/sessiondb/races"
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/telemetry/metrics"
 	"klatch/proto"
 )
 
@@ -32,6 +34,9 @@ type Options struct {
 	// OnConflict is called for each conflict of a request that this process serves. Clients of the HTTP API log their
 	// own. It must not block. Default: nothing happens.
 	OnConflict func(tenant, warning string)
+
+	// Turns says how to reach the owners of turns. Default: this node owns all.
+	Turns actions.Options
 
 	NewSecret func() Secret // default: 160 bits from crypto/rand
 }
@@ -60,7 +65,11 @@ type shared struct {
 	created   atomic.Uint64
 	evicted   atomic.Uint64
 	conflicts *races.Log
-	unchecked sync.Map // the time of each tenant's last NoteUnchecked
+
+	turns       *actions.Turns
+	turnWaits   metrics.Histogram // that have ended with the turn
+	futileWaits metrics.Histogram // the others
+	unchecked   sync.Map          // the time of each tenant's last NoteUnchecked
 }
 
 // New returns a node's Manager, or ErrInvalid if a required option is missing. The caller must close it.
@@ -86,8 +95,10 @@ func New(opts Options) (*Manager, error) {
 	if opts.NewSecret == nil {
 		opts.NewSecret = newSecret
 	}
+	opts.Turns.Node = opts.Records.Node
 	m := &Manager{&shared{
 		opts: opts, records: opts.Records, locks: newLockTable(opts.Records, opts.Gone), conflicts: races.NewLog(),
+		turns: actions.NewTurns(opts.Turns),
 	}, proto.DefaultTenant, opts.Settings.withDefaults(), new(userWatch), rules.Application{}}
 	m.sessions = newSessionTable(m.records, tableOptions{
 		locks: m.locks, writable: opts.Writable, replicates: m.replicates, notified: m.onNotification,
@@ -99,6 +110,7 @@ func New(opts Options) (*Manager, error) {
 // Close writes the pending access times, and shuts down the managers of all tenants. The error reports how many
 // sessions may expire early because their access time could not be written.
 func (m *Manager) Close() error {
+	m.turns.Close()
 	m.locks.close()
 	return m.sessions.close()
 }

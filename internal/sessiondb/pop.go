@@ -29,7 +29,7 @@ func (m *Manager) Pop(
 		s.Delete(name)
 		return true, nil
 	}
-	independent := m.settings.IsIndependent(name)
+	independent := m.settings.IsIndependent(name, rules.Libraries{Framework: response.Framework})
 	if independent {
 		response = rules.Response{} // losing a message is no conflict
 	}
@@ -38,7 +38,7 @@ func (m *Manager) Pop(
 			return rules.ErrReplaced
 		}
 		if !independent {
-			if err := m.rules().CheckMerges(fork.view, latest.view.Record); err != nil {
+			if err := m.rules().CheckMerges(fork.view, response, latest.view.Record); err != nil {
 				return err
 			}
 		}

@@ -266,6 +266,7 @@ func (r *serialRequest) writeRemotely(call func(*Session, Request) error) error 
 }
 
 func respond(method string, status int) (r rules.Response) {
+	r.Framework = "go"
 	r.Method = method
 	r.Status = status
 	return r

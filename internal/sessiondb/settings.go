@@ -60,6 +60,10 @@ func (s *Settings) Table() []setting.Setting {
 				"merge": rules.Merge, "strict": rules.Strict}),
 			Help: "`policy` for a save in conflict with another: " +
 				"merge (it may win or be dropped) or strict (it fails)"},
+		{Key: "session.turns", Default: "on", PerTenant: true,
+			Value: setting.Choice(&s.NoTurns, map[string]bool{"on": false, "off": true}),
+			Help: "`mode` for the actions of one session, such as POSTs: " +
+				"on (they take turns) or off (they overlap, and one of two that conflict fails)"},
 		{Key: "session.independent", Default: "default", PerTenant: true, MustAgree: true,
 			Value: setting.List(&s.Independent, "up to 100 names or prefixes, such as default,lastSeen,hint.*",
 				parseIndependent),

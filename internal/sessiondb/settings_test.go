@@ -80,19 +80,28 @@ func TestLeaseHandOffUsesTenantSettings(t *testing.T) {
 }
 
 func TestIndependentMatchesNamesPrefixesAndDefaults(t *testing.T) {
+	express, flask := rules.Libraries{Framework: "express"}, rules.Libraries{Framework: "flask"}
+	passport := rules.Libraries{Framework: "express", Others: []string{"passport"}}
 	for _, c := range []struct {
 		patterns []string
 		name     string
+		used     rules.Libraries
 		want     bool
 	}{
-		{nil, "flash", false},
-		{[]string{"hint"}, "hint.1", false},
-		{[]string{"hint.*"}, "hint.1", true},
-		{[]string{"hint.*"}, "flash", false},
-		{[]string{"hint.*", "default"}, "flash", true},
+		{nil, "flash", express, false},
+		{[]string{"hint"}, "hint.1", express, false},
+		{[]string{"hint.*"}, "hint.1", express, true},
+		{[]string{"hint.*"}, "flash", express, false},
+		{[]string{"hint.*", "default"}, "flash", express, true},
+		{[]string{"default"}, "flash", flask, false},
+		{[]string{"default"}, "messages", flask, false},
+		{[]string{"default"}, "messages", express, false},
+		{[]string{"default"}, "messages", passport, true},
+		{[]string{"default"}, "lastActivity", flask, true},
+		{[]string{"messages"}, "messages", flask, true},
 	} {
 		patterns, err := parseIndependent(c.patterns)
-		if got := (&rules.Settings{Independent: patterns}).IsIndependent(c.name); err != nil || got != c.want {
+		if got := (&rules.Settings{Independent: patterns}).IsIndependent(c.name, c.used); err != nil || got != c.want {
 			t.Errorf("%+v: got %t and the error %v", c, got, err)
 		}
 	}

@@ -13,8 +13,10 @@ type Stats struct {
 	LeasesLost    uint64 // leases lost before they were released
 	Waiting       int    // requests currently queued behind a local lock holder
 
-	WaitedForTurn  metrics.Distribution // time spent in the local lock queue
+	WaitedInQueue  metrics.Distribution // time spent in the local lock queue
 	WaitedForLease metrics.Distribution // time spent waiting for a peer or a client
+	WaitedForTurn  metrics.Distribution // time that actions have waited until they got their turn
+	WaitedInVain   metrics.Distribution // the same for those that have gone on without it
 
 	Created uint64 // sessions created
 	Evicted uint64 // sessions ended because their user had too many
@@ -35,8 +37,10 @@ func (m *Manager) Stats() Stats {
 		LeasesRefused:  m.locks.counts.refused.Load(),
 		LeasesLost:     m.locks.counts.lost.Load(),
 		Waiting:        m.locks.queues.waiting(),
-		WaitedForTurn:  m.locks.queueWaits.Read(),
+		WaitedInQueue:  m.locks.queueWaits.Read(),
 		WaitedForLease: m.locks.leaseWaits.Read(),
+		WaitedForTurn:  m.turnWaits.Read(),
+		WaitedInVain:   m.futileWaits.Read(),
 		Counts:         m.conflicts.Total(),
 		Created:        m.created.Load(),
 		Evicted:        m.evicted.Load(),

@@ -74,7 +74,7 @@ func TestStatsReportLockWaits(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if waited := m.Stats().WaitedForTurn; waited.Count != 0 {
+		if waited := m.Stats().WaitedInQueue; waited.Count != 0 {
 			t.Errorf("got %d waits for an unlocked session, want 0", waited.Count)
 		}
 		_, err = m.Locker().Acquire(t.Context(), s.ID(), LeaseOptions{Wait: 2 * time.Second})
@@ -95,10 +95,10 @@ func TestStatsReportLockWaits(t *testing.T) {
 		if err := m.Locker().Release(t.Context(), s.ID(), token); err != nil {
 			t.Fatal(err)
 		}
-		if s := m.Stats(); s.WaitedForTurn.Count != 1 || s.WaitedForTurn.Sum != 2*time.Second ||
+		if s := m.Stats(); s.WaitedInQueue.Count != 1 || s.WaitedInQueue.Sum != 2*time.Second ||
 			s.WaitedForLease.Count != 1 || s.WaitedForLease.Sum != 3*time.Second {
 			t.Errorf("waited %v in the queue and %v for the lease, want 2s and 3s in one wait each",
-				s.WaitedForTurn.Sum, s.WaitedForLease.Sum)
+				s.WaitedInQueue.Sum, s.WaitedForLease.Sum)
 		}
 	})
 }

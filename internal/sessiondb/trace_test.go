@@ -36,6 +36,7 @@ import (
 //	bind USER [keep-secret]      a login in place
 //	revoke USER                  "log out everywhere"
 //	GET STATUS | POST STATUS     the save before a response
+//	ACTION STATUS                the same for a POST that asks for turns, but has not waited for its own
 //	relock METHOD                the request takes the lock, as Go's Lock does
 //	pop NAME
 //	save | rotate | unbind | logout | lock | clear
@@ -187,10 +188,13 @@ func (s *story) runInRequest(r *storyRequest, c storyCommand) (_ *Session, err e
 	case "GET", "POST":
 		status, _ := strconv.Atoi(c.argument)
 		err = r.node.Commit(ctx, r.view, Request{Response: respond(c.verb, status), Release: true})
+	case "ACTION":
+		status, _ := strconv.Atoi(c.argument)
+		err = r.node.Commit(ctx, r.view, Request{Response: respond("POST", status), Action: true, Release: true})
 	case "relock":
 		_, err = r.node.Lock(ctx, r.view, respond(c.argument, 200))
 	case "pop":
-		found, err := r.node.Pop(ctx, r.view, c.argument, rules.Response{}, func(Value) error { return nil })
+		found, err := r.node.Pop(ctx, r.view, c.argument, respond("", 0), func(Value) error { return nil })
 		if !found {
 			return nil, cmp.Or(err, rules.ErrNotFound)
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/actions"
 	"klatch/internal/sessiondb/rules"
 	"klatch/proto"
 )
@@ -181,7 +182,7 @@ func (m *Manager) Lock(ctx context.Context, s *Session, response rules.Response)
 	}
 	var v rules.Verdict
 	if before.HasChanges() {
-		req := fork.propose(Login{Request: Request{Response: response}})
+		req := fork.propose(Login{Request: Request{Response: response, Action: actions.IsAction(response.Method)}})
 		v, err = m.rules().ValidateLock(&req, lease.session.view.Base)
 		m.NoteConflict(response.Route, &v.Result, err)
 	}

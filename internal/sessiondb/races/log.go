@@ -52,7 +52,7 @@ func newLRU(size int, onEvict simplelru.EvictCallback) *simplelru.LRU {
 // AddConflict adds an entry with a single conflict. It returns a warning for the application's log.
 func (l *Log) AddConflict(tenant string, e Entry) (warning string) {
 	e.Attribute = MaskName(e.Attribute)
-	e.Route = maskRoute(e.Route)
+	e.Route = MaskRoute(e.Route)
 
 	l.mu.Lock()
 	defer l.mu.Unlock()

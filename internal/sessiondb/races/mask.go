@@ -23,8 +23,8 @@ const (
 	digits    = "0123456789"
 )
 
-// maskRoute returns a route that is safe to show, and that keeps none of the request's memory alive.
-func maskRoute(r Route) (masked Route) {
+// MaskRoute returns a route that is safe to show, and that keeps none of the request's memory alive.
+func MaskRoute(r Route) (masked Route) {
 	if len(r.Framework) <= maxLabel && consistsOf(r.Framework, lowercase+"-") {
 		masked.Framework = strings.Clone(r.Framework)
 	}

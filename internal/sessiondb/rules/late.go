@@ -117,10 +117,10 @@ func (r Rules) repetitionOf(old Chain, t *Transition) (repetition, error) {
 	}
 	hasValues := false
 	for name := range alias.Attributes.Sizes() {
-		hasValues = hasValues || r.isGuestValue(alias, name)
+		hasValues = hasValues || r.isGuestValue(t, alias, name)
 	}
 	reachesValues := t.repeatsLogin(old) && alias.End.Repeat.Issued != 0
-	switch repeats := reachesValues && (early || r.isUnspent(alias, old[1].Value)); {
+	switch repeats := reachesValues && (early || r.isUnspent(t, alias, old[1].Value)); {
 	case repeats && hasValues:
 		return supersedes, nil
 	case repeats:
@@ -131,16 +131,17 @@ func (r Rules) repetitionOf(old Chain, t *Transition) (repetition, error) {
 	return separate, nil
 }
 
-func (r Rules) isGuestValue(alias *Revision, name string) bool {
+func (r Rules) isGuestValue(t *Transition, alias *Revision, name string) bool {
+	snapshot, _ := t.snapshot()
 	isToken := slices.Contains(alias.End.Repeat.Shown, name)
-	return alias.Attributes.Has(name) && !r.Settings.IsIndependent(name) && !isToken
+	return alias.Attributes.Has(name) && !r.Settings.IsIndependent(name, snapshot.Libraries) && !isToken
 }
 
 // isUnspent reports whether the first login has used up none of the guest's values, and no request has changed its
 // session since. Only then may a late login have those values. An early one has read them anyway.
-func (r Rules) isUnspent(alias, first *Revision) bool {
+func (r Rules) isUnspent(t *Transition, alias, first *Revision) bool {
 	for name := range alias.Attributes.Differences(first.Attributes) {
-		if r.isGuestValue(alias, name) {
+		if r.isGuestValue(t, alias, name) {
 			return false
 		}
 	}
@@ -178,7 +179,7 @@ func (r Rules) loseLate(req *Proposal, lost *RaceError) error {
 	snapshot, _ := req.snapshot()
 	snapshot.Attributes = seen.Attributes
 	var changed []string
-	for name := range newComparison(r.Settings, snapshot, made, seen).modified {
+	for name := range r.newComparison(snapshot, made, seen).modified {
 		if !isCSRFToken(name) && !seen.Attributes.Has(name) {
 			changed = append(changed, name)
 		}

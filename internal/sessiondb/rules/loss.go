@@ -36,7 +36,7 @@ func (r Rules) Lose(req *Proposal, cause error) error {
 	if err != nil {
 		return lost
 	}
-	c := newComparison(r.Settings, snapshot, made, loaded)
+	c := r.newComparison(snapshot, made, loaded)
 	locked := errors.Is(cause, ErrLocked)
 	switch {
 	case !req.Response.safe(), c.hasDelta():

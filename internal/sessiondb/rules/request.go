@@ -18,6 +18,8 @@ type Request struct {
 	Snapshot *Snapshot
 	// Response decides whether changes that have lost a race are dropped or refused.
 	Response Response
+	// Action means that the request asks for turns, which protects its real changes; see action.go.
+	Action bool
 
 	// IfMatch is the required session version. Zero matches any version.
 	IfMatch proto.Version
@@ -89,11 +91,14 @@ type Proposal struct {
 }
 
 // snapshot returns what the request has seen of the stored session, or false if that is nothing or unknown.
-func (req *Proposal) snapshot() (Snapshot, bool) {
+func (req *Proposal) snapshot() (snapshot Snapshot, known bool) {
 	if req.Snapshot != nil {
-		return *req.Snapshot, true
+		snapshot, known = *req.Snapshot, true
+	} else {
+		snapshot, known = req.View.snapshot(), req.Change == nil && !req.View.IsNew()
 	}
-	return req.View.snapshot(), req.Change == nil && !req.View.IsNew()
+	snapshot.Libraries.Framework = req.Response.Framework
+	return snapshot, known
 }
 
 // holdsLock reports whether the request has run under the session's lock. One that only takes the lock for its save,

@@ -52,6 +52,9 @@ const weakMark = "\x00"
 // cookies, and therefore allow session IDs that can be guessed.
 func (s Secret) Weak() Secret { return weakMark + s }
 
+// Reveal returns the secret as the application has chosen it, without the mark of a weak one.
+func (s Secret) Reveal() string { return strings.TrimPrefix(string(s), weakMark) }
+
 // IsWeak reports whether s is a result of [Secret.Weak].
 func (s Secret) IsWeak() bool { return strings.HasPrefix(string(s), weakMark) }
 

@@ -3,8 +3,6 @@ package rules
 import (
 	"cmp"
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 )
 
@@ -19,6 +17,7 @@ type Settings struct {
 	// Sticky declares that the load balancer routes all of a session's requests to the same node. That node then keeps
 	// the lease between requests, until a peer requests it.
 	Sticky      bool
+	NoTurns     bool          // actions do not wait for each other, so one of two that conflict is refused
 	Idle        time.Duration // idle timeout of new sessions. Default 30 m; Never for none
 	FirstIdle   time.Duration // caps Idle until the visitor returns the cookie. Default 24 h; Never for none
 	Absolute    time.Duration // absolute timeout of new sessions. Default Never
@@ -28,42 +27,6 @@ type Settings struct {
 	// Independent has the attributes that never conflict, as names or as prefixes that end in "*". The word
 	// "default" stands for defaultIndependent, and so does a nil list.
 	Independent []string
-}
-
-// defaultIndependent has the flash messages, return addresses and activity timestamps of well-known libraries. They
-// change on many pages, so they would make most overlapping requests conflict. Never add what decides access or prices,
-// such as CSRF and one-time tokens, OAuth state or view state.
-var defaultIndependent = []string{
-	"flash",                           // connect-flash, and the examples of scs
-	"returnTo",                        // Passport
-	"messages",                        // Passport
-	"lastActivity",                    // many hand-made middlewares
-	"last_activity",                   // likewise
-	"_messages",                       // Django
-	"_session_security",               // django-session-security
-	"_session_init_timestamp_",        // django-session-timeout
-	"django_auto_logout_last_request", // django-auto-logout
-	"oidc_login_next",                 // mozilla-django-oidc
-	"CASNEXT",                         // django-cas-ng
-	"fs_oauth_next",                   // Flask-Security
-	"_flashes",                        // Flask
-	"_flash",                          // gorilla/sessions
-	"org.springframework.web.servlet.support.SessionFlashMapManager.FLASH_MAPS",
-	"SPRING_SECURITY_SAVED_REQUEST",
-	"SPRING_SECURITY_LAST_EXCEPTION",
-	"shiroSavedRequest",
-	"org.zkoss.zk.ui.sys.RequestCount",
-}
-
-// IsIndependent reports whether an attribute matches Settings.Independent.
-func (s *Settings) IsIndependent(name string) bool {
-	return slices.ContainsFunc(s.Independent, func(pattern string) bool {
-		if pattern == "default" {
-			return slices.Contains(defaultIndependent, name)
-		}
-		prefix, isPrefix := strings.CutSuffix(pattern, "*")
-		return name == pattern || (isPrefix && strings.HasPrefix(name, prefix))
-	})
 }
 
 // Conflict is the policy for a save that is in conflict with another request; see validate.go.

@@ -17,6 +17,10 @@ type Snapshot struct {
 	VersionOnly bool
 	// Bookkeeping names the client's own attributes. They never conflict, and are written unless dropped.
 	Bookkeeping []string
+	// Stamps names the writes whose values are stamps, for a client whose values the node cannot read.
+	Stamps []string
+	// Libraries decides which of the default independent attributes apply.
+	Libraries Libraries
 	// ByAttribute is set for a framework whose stock stores save each attribute separately; see attribute.go.
 	ByAttribute bool
 	// DryRun makes a save under a lock write nothing, and set Result.Keep. It is a client's form of
@@ -120,4 +124,5 @@ type Result struct {
 	// Keep names the attributes that a save has set or deleted although it has dropped others, or that a dry run would
 	// have. It is nil after any other save.
 	Keep []string
+	Real RealChange // zero unless the request is an action
 }

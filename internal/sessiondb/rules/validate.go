@@ -19,7 +19,7 @@ import (
 //
 //  1. Nothing that the request has read has changed. Its writes merge, as if it had run last.
 //  2. It writes everything that has changed, and undoes no removal. It wins, as if the others had never run.
-//     But it never wins against a save under the lock.
+//     But it never wins against a save under the lock, or against an action's real change; see action.go.
 //  3. Otherwise it writes nothing. It is refused, or its changes are dropped; see comparison.mayDrop.
 //
 // Independent attributes and a client's bookkeeping are exempt. Spring Session has a rule of its own, which is in
@@ -89,8 +89,13 @@ func (r Rules) validateSave(req *Proposal, made edit, records Chain) (Verdict, e
 	mayWin = mayWin && !c.undoesRemoval(own.Attributes)
 	// A slow page reprices the cart that a locked checkout has emptied. Its win would undo the checkout.
 	predatesLock := c.Version < own.LockedChange && !req.completesLogin(own)
+	yields := mayWin && !predatesLock && !req.completesLogin(own) && c.undoesAnyAction()
 	v.Attribute = attribute
 	switch {
+	case yields && c.mayYield(req):
+		c.drop(&v)
+	case yields:
+		return v, c.refusal(attribute)
 	case mayWin && !predatesLock:
 		v.Outcome = Overwritten
 		v.edit = c.restored()
@@ -98,18 +103,23 @@ func (r Rules) validateSave(req *Proposal, made edit, records Chain) (Verdict, e
 		// "Leave admin mode" sets account.role to "user". If that action or link were dropped, a visitor could keep his
 		// privilege by sending a locked form that changes another member of account.
 		return v, c.refusal(attribute)
-	case !req.completesLogin(own) && c.mayDrop(req.Response):
-		// The timeouts go too. Otherwise a page that has seen no administrator could give one a session of 30 days.
-		v.Outcome = Dropped
-		if !c.modified[attribute] { // a page that shows the cart and stamps the time has lost the stamp
-			v.Attribute = c.firstModified()
-		}
-		v.edit = edit{changes: c.made.changes.filter(r.Settings.IsIndependent)}
-		v.behind = true
+	case !req.completesLogin(own) && c.mayDrop(req):
+		c.drop(&v)
 	default:
 		return v, c.refusal(attribute)
 	}
 	return v, nil
+}
+
+// drop leaves only the independent attributes in v. The timeouts go too. Otherwise a page that has seen no
+// administrator could give one a session of 30 days.
+func (c *comparison) drop(v *Verdict) {
+	v.Outcome = Dropped
+	if !c.modified[v.Attribute] { // a page that shows the cart and stamps the time has lost the stamp
+		v.Attribute = c.firstModified()
+	}
+	v.edit = edit{changes: c.made.changes.filter(c.independent)}
+	v.behind = true
 }
 
 // validateTransition is like validateSave for a login, a rotation or a logout, whose result continues from inherited.
@@ -164,8 +174,10 @@ func (r Rules) ValidateLock(req *Proposal, locked Stored) (Verdict, error) {
 }
 
 // CheckMerges returns a ConflictError unless the request's view is in case 1 with respect to the live session.
-func (r Rules) CheckMerges(view View, latest *proto.Session) error {
-	_, c, err := r.compare(&Proposal{View: view}, view.edit, latest, true)
+func (r Rules) CheckMerges(view View, response Response, latest *proto.Session) error {
+	req := &Proposal{View: view}
+	req.Response = response
+	_, c, err := r.compare(req, view.edit, latest, true)
 	if c == nil {
 		return err
 	}
@@ -195,20 +207,21 @@ func (r Rules) compare(req *Proposal, made edit, latest *proto.Session, live boo
 	case snapshot.VersionOnly:
 		return v, nil, ErrOutdated
 	}
-	c := newComparison(r.Settings, snapshot, made, latest)
+	c := r.newComparison(snapshot, made, latest)
 	c.strict = cmp.Or(req.Conflict, r.Settings.Conflict) == Strict
 	return v, c, nil
 }
 
 // exempts reports whether an attribute takes no part in conflicts.
 func (s *Snapshot) exempts(name string, settings *Settings) bool {
-	return settings.IsIndependent(name) || slices.Contains(s.Bookkeeping, name)
+	return settings.IsIndependent(name, s.Libraries) || slices.Contains(s.Bookkeeping, name)
 }
 
 // comparison relates a request's snapshot and changes to what other requests have stored since.
 type comparison struct {
 	Snapshot
 	settings *Settings
+	stamps   stamps
 	strict   bool
 	made     edit
 	own      proto.Attributes // the snapshot with made applied: what a stock store would save
@@ -219,9 +232,9 @@ type comparison struct {
 	modified map[string]bool // what differs between the snapshot and own, unless it is exempt
 }
 
-func newComparison(settings *Settings, snapshot Snapshot, made edit, latest *proto.Session) *comparison {
+func (r Rules) newComparison(snapshot Snapshot, made edit, latest *proto.Session) *comparison {
 	c := &comparison{
-		Snapshot: snapshot, settings: settings, made: made,
+		Snapshot: snapshot, settings: r.Settings, stamps: stamps{r.Now, snapshot.Stamps}, made: made,
 		read: map[string]bool{}, changed: map[string]bool{}, modified: map[string]bool{},
 	}
 	for _, name := range snapshot.Reads.Names {
@@ -240,13 +253,17 @@ func newComparison(settings *Settings, snapshot Snapshot, made edit, latest *pro
 	}
 	// connect-flash assigns its empty list on every page. That must not erase a message that was added meanwhile.
 	c.made.changes = made.changes.filter(func(name string) bool {
-		return differs[name] || made.cleared || !settings.IsIndependent(name)
+		return differs[name] || made.cleared || !c.independent(name)
 	})
 	c.addRecord(latest)
 	return c
 }
 
 func (c *comparison) exempt(name string) bool { return c.exempts(name, c.settings) }
+
+func (c *comparison) independent(name string) bool {
+	return c.settings.IsIndependent(name, c.Libraries)
+}
 
 // addRecord compares the snapshot with a record that the save would write.
 func (c *comparison) addRecord(record *proto.Session) {
@@ -340,12 +357,14 @@ func (c *comparison) hasDelta() bool {
 
 // mayDrop reports whether the request's response can stand although its changes are not saved, as happens on a stock
 // store if the other request saves last.
-func (c *comparison) mayDrop(response Response) bool {
-	switch {
+func (c *comparison) mayDrop(req *Proposal) bool {
+	switch response := req.Response; {
 	case c.hasDelta():
 		return false
 	case response.safe():
 		return !response.mayConfirmLogout() || !c.removesStored()
+	case req.Action && c.losesRealChange():
+		return false
 	}
 	// An action can only do without changes that the others have made too, such as a timestamp.
 	for name := range c.modified {

@@ -1,0 +1,123 @@
+package api
+
+import (
+	"net/url"
+	"strings"
+
+	"klatch/internal/access"
+	"klatch/internal/http/problem"
+	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/actions"
+	"klatch/internal/sessiondb/races"
+)
+
+// This file has the calls' part in turns. The protocol is in docs/reference/clients.md, under "Turns".
+
+const (
+	// actionHeader names the web request on whose behalf a client calls: "ID METHOD PATH".
+	actionHeader = "Klatch-Action"
+	// turnHeader has a ticket, or turnWait in a request, or turnBusy in a response.
+	turnHeader         = "Klatch-Turn"
+	turnWait, turnBusy = "wait", "busy"
+	// A ticket is ticketPrefix and the owner's name. A client appends lastSave to it.
+	ticketPrefix, lastSave = "at=", ";end"
+
+	maxActionID = 64
+)
+
+// action returns the action that the call names, or nil. Only a caller that can return a turn may take one.
+func (c Call) action() (*sessiondb.Action, error) {
+	text := c.Request.Header.Get(actionHeader)
+	if text == "" || !c.Caller.Allows(access.Write, c.tenant.Name) {
+		return nil, nil
+	}
+	fields := strings.SplitN(text, " ", 3)
+	if len(fields) < 3 || len(fields[0]) > maxActionID || !actions.IsAction(fields[1]) || c.cookie.Secret == "" {
+		return nil, problem.BadRequest("Header %s goes with %s. Send an ID of up to %d characters, "+
+			"the method POST, PUT, PATCH or DELETE, and the path, with spaces between them.",
+			actionHeader, sessionHeader, maxActionID)
+	}
+	var owner string
+	if escaped, held := strings.CutPrefix(c.Request.Header.Get(turnHeader), ticketPrefix); held {
+		owner, _ = url.QueryUnescape(strings.TrimSuffix(escaped, lastSave)) // empty if it is malformed
+	}
+	return c.sessions.Action(fields[0], c.cookie.Secret, races.Route{Method: fields[1], Path: fields[2]}, owner), nil
+}
+
+// setTicket sends the ticket of an action that holds its turn.
+func (c Call) setTicket(a *sessiondb.Action) {
+	if owner := a.Ticket(); owner != "" {
+		c.SetHeader(turnHeader, ticketPrefix+url.QueryEscape(owner))
+	}
+}
+
+// loadInTurn loads the session of an action, and takes its turn if that is free.
+func (c Call) loadInTurn(a *sessiondb.Action, load sessiondb.LoadOptions) (*sessiondb.Session, error) {
+	s, err := c.sessions.Load(c.Context(), c.id, load)
+	if err != nil {
+		return nil, err
+	}
+	busy, newer := a.Take(c.Context(), s, false)
+	if busy {
+		c.SetHeader(turnHeader, turnBusy)
+	}
+	if newer != 0 {
+		load.After = newer
+		if reloaded, err := c.sessions.Load(c.Context(), c.id, load); a.Accepts(reloaded, err) {
+			s = reloaded
+		}
+	}
+	c.setTicket(a)
+	return s, nil
+}
+
+// loadAfterWait waits for the turn of an action, and loads its session again. It returns nil if the action is to go on
+// with its first load.
+func (c *Call) loadAfterWait(a *sessiondb.Action, load sessiondb.LoadOptions) *sessiondb.Session {
+	lazy := load
+	lazy.Lazy = true // no budget would count expanded attributes during the wait
+	s, err := c.sessions.Load(c.Context(), c.id, lazy)
+	if err != nil {
+		return nil
+	}
+	load.After = max(load.After, a.Wait(c.Context(), s, false))
+	if s, err = c.sessions.Load(c.Context(), c.id, load); !a.Accepts(s, err) {
+		return nil
+	}
+	c.setTicket(a)
+	return s
+}
+
+// savedInTurn reports the result of an action's save.
+func (c Call) savedInTurn(a *sessiondb.Action, ch *change, s *sessiondb.Session, err error) {
+	if err != nil {
+		a.Failed(err)
+		return
+	}
+	a.Saved(s, ch.response.Framework, strings.HasSuffix(c.Request.Header.Get(turnHeader), lastSave))
+	c.setTicket(a)
+}
+
+// endTurn returns the turn of a request that has logged in or out. Not even a malformed header keeps a logout out.
+func (c Call) endTurn() {
+	if a, _ := c.action(); a != nil {
+		a.Return()
+	}
+}
+
+// returnTurn ends the turn of an action that has not ended it with a save.
+func (c Call) returnTurn() error {
+	if err := c.readCookie(); err != nil {
+		return err
+	}
+	a, err := c.action()
+	if err != nil {
+		return err
+	}
+	if a == nil || a.Ticket() == "" {
+		return problem.BadRequest("Send the headers %s and %s of the load that has taken the turn.",
+			actionHeader, turnHeader)
+	}
+	a.Return()
+	return c.noContent()
+}

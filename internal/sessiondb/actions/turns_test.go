@@ -1,0 +1,442 @@
+package actions
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"klatch/cluster"
+	"klatch/proto"
+)
+
+// site connects three nodes in one process. A node's name is its index.
+type site struct {
+	nodes   []*Turns
+	muxes   []cluster.Mux
+	frozen  [3]atomic.Bool
+	calls   atomic.Int64
+	ids     atomic.Int64
+	version atomic.Uint64
+}
+
+func onSite(t *testing.T, test func(t *testing.T, s *site)) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &site{muxes: make([]cluster.Mux, 3)}
+		for i := range s.muxes {
+			node := NewTurns(Options{Node: strconv.Itoa(i), Peers: s, IDOf: func(name string) string { return name }})
+			node.Register(&s.muxes[i])
+			t.Cleanup(node.Close)
+			s.nodes = append(s.nodes, node)
+		}
+		test(t, s)
+	})
+}
+
+func (s *site) Members() (members []cluster.Member) {
+	for i := range s.nodes {
+		meta := proto.NodeMeta{State: proto.Ready}
+		members = append(members, cluster.Member{Name: strconv.Itoa(i), Alive: true, Meta: meta})
+	}
+	return members
+}
+
+func (s *site) Invoke(ctx context.Context, member string, m cluster.MethodSpec, body []byte) ([]byte, error) {
+	s.calls.Add(1)
+	i, _ := strconv.Atoi(member)
+	if s.frozen[i].Load() {
+		time.Sleep(m.AckTimeout)
+		return nil, errors.New("frozen")
+	}
+	return s.muxes[i].Serve(ctx, m.Name, body)
+}
+
+func (s *site) action(path string) *Action {
+	return New(Request{ID: fmt.Sprint(s.ids.Add(1)), Session: "ann", Method: "POST", Path: path})
+}
+
+// owner returns the index of the node that owns Ann's turn.
+func (s *site) owner() int {
+	i, _ := strconv.Atoi(s.nodes[0].owners(ann)[0])
+	return i
+}
+
+var ann = Affinity{Key: "ann's secret"}
+
+// post is a request of Ann's.
+type post struct {
+	path    string
+	after   time.Duration // from the start of the burst
+	takes   time.Duration
+	changes Attributes
+	node    int
+}
+
+// serve runs a request as a client does, and returns how long it has waited.
+func (s *site) serve(p post) time.Duration {
+	began, node, a := time.Now(), s.nodes[p.node], s.action(p.path)
+	if node.Take(context.Background(), a, ann, false).Busy {
+		node.Take(context.Background(), a, ann, true)
+	}
+	waited := time.Since(began)
+	time.Sleep(p.takes)
+	if p.changes != 0 {
+		node.Changed(a, Change{Attributes: p.changes, Version: proto.Version(s.version.Add(1)), Last: true})
+	}
+	node.Return(a)
+	return waited
+}
+
+// burst sends overlapping requests, in their order, and returns their waits.
+func (s *site) burst(posts ...post) []time.Duration {
+	waits := make([]time.Duration, len(posts))
+	var running sync.WaitGroup
+	for i, p := range posts {
+		running.Go(func() {
+			time.Sleep(p.after)
+			waits[i] = s.serve(p)
+		})
+		synctest.Wait()
+	}
+	running.Wait()
+	synctest.Wait()
+	return waits
+}
+
+// teach sends a request several times, one after another.
+func (s *site) teach(times int, p post) {
+	for range times {
+		s.burst(p)
+	}
+}
+
+func wantWaits(t *testing.T, when string, got []time.Duration, seconds ...float64) {
+	t.Helper()
+	want := make([]time.Duration, len(seconds))
+	for i, s := range seconds {
+		want[i] = time.Duration(s * float64(time.Second)).Round(time.Millisecond)
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("waits %s = %v, want %v", when, got, want)
+	}
+}
+
+const quarter = time.Second / 4
+
+var (
+	upload = post{path: "/upload", takes: quarter, changes: WholeSession}
+	pay    = post{path: "/pay", takes: 5 * time.Second, changes: WholeSession}
+	query  = post{path: "/graphql", takes: quarter}
+	poll   = post{path: "/poll", takes: 30 * time.Second}
+	cart   = post{path: "/cart", changes: WholeSession}
+)
+
+func TestTurnsPassInOrderOnAnyNode(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		var posts []post
+		var want []float64
+		for i := range 20 {
+			p := upload
+			p.node = i % 3
+			posts = append(posts, p)
+			want = append(want, float64(i)/4)
+		}
+		wantWaits(t, "on an unknown route", s.burst(posts...), want...)
+		wantWaits(t, "on a known route", s.burst(posts...), want...)
+	})
+}
+
+func TestTurnsHoldADoubleClickOnAnUnknownRoute(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		wantWaits(t, "of two payments and a cart", s.burst(pay, cart, pay), 0, 2, 5)
+		wantWaits(t, "once the payment is known", s.burst(pay, cart, pay), 0, 5, 5)
+	})
+}
+
+func TestTurnsEndWhenTheirTimeIsUp(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		hung := pay
+		hung.takes = time.Minute
+		second, third := hung, hung
+		second.after, third.after = time.Second, 2*time.Second
+		for range 3 {
+			wantWaits(t, "behind hung requests", s.burst(hung, second, third), 0, 7, 8)
+		}
+	})
+}
+
+func TestQuietRoutesTakeNoTurns(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		query := query
+		query.node = (s.owner() + 1) % 3
+		wantWaits(t, "at first", s.burst(query, query, query, query), 0, 0.25, 0.25, 0.25)
+		mutation := query
+		mutation.changes = WholeSession
+		before := s.calls.Load()
+		for range 20 {
+			wantWaits(t, "later", s.burst(mutation, query, query, query, query, query), 0, 0, 0, 0, 0, 0)
+		}
+		if calls := s.calls.Load() - before; calls != 0 {
+			t.Errorf("calls to the owner = %d, want 0", calls)
+		}
+
+		s.teach(10, mutation)
+		wantWaits(t, "after the route has changed", s.burst(mutation, mutation), 0, 0.25)
+	})
+}
+
+func TestLongPollsStopDelayingForms(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		s.teach(2, cart)
+		wantWaits(t, "at first", s.burst(poll, cart), 0, 2)
+		s.burst(poll)
+		wantWaits(t, "after two polls", s.burst(poll, cart, poll), 0, 0, 0)
+	})
+}
+
+func TestRandomPathsAreLearnedByTheirShape(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		sockJS := func(word string) []time.Duration {
+			receive := post{path: "/ws/123/" + word + "/xhr", takes: 25 * time.Second}
+			send := post{path: "/ws/123/" + word + "/xhr_send"}
+			s.burst(receive, send)
+			return s.burst(receive, send)
+		}
+		for _, word := range []string{"abacus", "banana", "cinema", "domino"} {
+			sockJS(word)
+		}
+		wantWaits(t, "of a new connection",
+			s.burst(post{path: "/ws/7/enigma/xhr", takes: 25 * time.Second}, post{path: "/ws/7/enigma/xhr_send"}), 0, 0)
+		other := post{path: "/ws/7/enigma/pay", takes: time.Second, changes: WholeSession}
+		wantWaits(t, "of another shape", s.burst(other, other), 0, 1)
+	})
+}
+
+func TestSkewedCountsDelayOthersOnlyBriefly(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		skew := func(p post) {
+			p.changes = WholeSession
+			s.teach(40, p)
+		}
+		skew(query)
+		wantWaits(t, "of queries", s.burst(query, query, query, query, query), 0, 0.25, 0.5, 0.5, 0.5)
+		for _, want := range []float64{8, 8, 0, 0} {
+			skew(poll)
+			wantWaits(t, "of a form beside a poll", s.burst(poll, cart), 0, want)
+		}
+	})
+}
+
+func TestOneInvalidUploadKeepsTheOthersInTurn(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		s.teach(5, upload)
+		invalid := upload
+		invalid.changes = 0
+		wantWaits(t, "", s.burst(invalid, upload, invalid, upload, upload), 0, 0.25, 0.5, 0.75, 1)
+	})
+}
+
+func TestCallToOwnServerStopsWaitingUntilARaceIsLost(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		node := s.nodes[0]
+		nested := func(loses bool) []time.Duration {
+			outer := s.action("/order")
+			node.Take(t.Context(), outer, ann, false)
+			waited := s.serve(cart)
+			if loses {
+				node.Lost(outer)
+			} else {
+				node.Changed(outer, Change{Attributes: WholeSession, Version: 1, Last: true})
+			}
+			node.Return(outer)
+			synctest.Wait()
+			return []time.Duration{waited}
+		}
+		for i, want := range []float64{2, 8, 8, 0, 0, 0} {
+			wantWaits(t, fmt.Sprint("in request ", i), nested(i == 5), want)
+		}
+		wantWaits(t, "after a lost race", nested(false), 8)
+	})
+}
+
+func TestActionsOnDifferentAttributes(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		var widgets []post
+		for _, name := range []string{"clock", "news", "weather", "mail"} {
+			widgets = append(widgets, post{path: "/widget", takes: quarter, changes: AttributesOf([]string{name})})
+		}
+		s.burst(widgets...)
+		for range 20 {
+			s.teach(1, widgets[0])
+			s.teach(1, widgets[1])
+		}
+		wantWaits(t, "of one route", s.burst(widgets...), 0, 0, 0, 0)
+
+		report := post{path: "/report", takes: 5 * time.Second, changes: AttributesOf([]string{"report"})}
+		language := post{path: "/language", changes: AttributesOf([]string{"language"})}
+		s.burst(report)
+		s.burst(language)
+		wantWaits(t, "of two routes", s.burst(report, language), 0, 0)
+		s.nodes[0].Lost(s.action(report.path))
+		wantWaits(t, "after a lost race", s.burst(report, language), 0, 5)
+	})
+}
+
+func TestLostRaceMakesAQuietRouteTakeTurns(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		s.teach(20, query)
+		s.nodes[0].Lost(s.action(query.path))
+		mutation := query
+		mutation.changes = WholeSession
+		wantWaits(t, "after the race", s.burst(mutation, mutation), 0, 0.25)
+		s.teach(30, query)
+		wantWaits(t, "later", s.burst(query, query), 0, 0)
+	})
+}
+
+func TestExplicitSaveEndsTheTurnUnlessTheRouteSavesAgain(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		node := s.nodes[0]
+		keepsTurn := func(path string, again bool) bool {
+			a := s.action(path)
+			node.Take(t.Context(), a, ann, true)
+			node.Changed(a, Change{Attributes: WholeSession, Version: 1})
+			kept := a.Owner != ""
+			if again {
+				node.Changed(a, Change{Attributes: WholeSession, Version: 2, Again: true})
+			}
+			node.Return(a)
+			return kept
+		}
+		for i := range 50 {
+			if got, want := keepsTurn("/once", false), i < knownAfter; got != want {
+				t.Errorf("request %d of a route that saves once keeps its turn = %v, want %v", i, got, want)
+			}
+			if !keepsTurn("/twice", true) {
+				t.Errorf("request %d of a route that saves twice has ended its turn at the first save", i)
+			}
+		}
+	})
+}
+
+func TestTakeReportsTheVersionOfTheLastHolder(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		s.teach(3, cart)
+		if got := s.nodes[1].Take(t.Context(), s.action("/cart"), ann, false); got != (Taken{Version: 3}) {
+			t.Errorf("Take() = %+v, want version 3", got)
+		}
+	})
+}
+
+func TestTakeCanBeRepeated(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		request := Request{ID: "once", Session: "ann", Method: "POST", Path: "/cart"}
+		var a *Action
+		for _, node := range s.nodes {
+			a = New(request)
+			if node.Take(t.Context(), a, ann, false); a.Owner == "" {
+				t.Fatal("a repeated call has not got its own turn")
+			}
+		}
+		s.nodes[0].Return(a)
+		synctest.Wait()
+		wantWaits(t, "after one return", s.burst(cart), 0)
+	})
+}
+
+func TestWaitersAreLimited(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		quick := post{path: "/cart", takes: time.Millisecond, changes: WholeSession}
+		waits := s.burst(slices.Repeat([]post{quick}, 100)...)
+		if got := len(slices.DeleteFunc(waits, func(d time.Duration) bool { return d == 0 })); got != maxWaiters {
+			t.Errorf("%d of 100 requests have waited, want %d", got, maxWaiters)
+		}
+	})
+}
+
+func TestCanceledWaiterHoldsNoTurn(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		for _, node := range s.nodes {
+			go s.serve(pay)
+			synctest.Wait()
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			node.Take(ctx, s.action("/pay"), ann, true)
+			cancel()
+			wantWaits(t, "behind it", s.burst(pay), 4)
+		}
+	})
+}
+
+func TestNextNodeOwnsTheTurnsOfAFrozenOne(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		s.frozen[s.owner()].Store(true)
+		first, second := pay, pay
+		first.node, second.node = (s.owner()+1)%3, (s.owner()+2)%3
+		second.after = time.Second
+		wantWaits(t, "", s.burst(first, second), 0.1, 4.1)
+	})
+}
+
+func TestStopWaitingEndsTheWaits(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		time.AfterFunc(time.Second, s.nodes[s.owner()].StopWaiting)
+		wantWaits(t, "", s.burst(pay, pay), 0, 1)
+	})
+}
+
+func TestAbandonedTurnsAreForgotten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := NewTurns(Options{Node: "alone"})
+		defer node.Close()
+		for i := range maxQueues + 10 {
+			node.Take(t.Context(), New(Request{ID: "1", Session: fmt.Sprint(i), Method: "POST", Path: "/"}), ann, false)
+			node.Changed(New(Request{Method: "POST", Path: "/"}), Change{Attributes: WholeSession})
+		}
+		if got := len(node.queues.bySession); got != maxQueues {
+			t.Errorf("queues = %d, want %d", got, maxQueues)
+		}
+		time.Sleep(MaxWait)
+		node.Take(t.Context(), New(Request{ID: "1", Method: "POST", Path: "/new"}), ann, false)
+		if got := len(node.queues.bySession); got != 1 {
+			t.Errorf("queues after %v = %d, want 1", MaxWait, got)
+		}
+	})
+}
+
+type memberList []cluster.Member
+
+func (m memberList) Members() []cluster.Member { return slices.Clone(m) }
+
+func (memberList) Invoke(context.Context, string, cluster.MethodSpec, []byte) ([]byte, error) {
+	return nil, errors.ErrUnsupported
+}
+
+func TestOwnersFollowTheClients(t *testing.T) {
+	member := func(name, http string) cluster.Member {
+		return cluster.Member{Name: name, Alive: true, Meta: proto.NodeMeta{State: proto.Ready, HTTP: http}}
+	}
+	servers := memberList{member("a", ":1"), member("b", ":1"), member("c", ":1"), member("d", ":1"), member("go", "")}
+	programs := memberList{member("a", ""), member("b", ""), {Name: "d"}}
+	for _, test := range []struct {
+		members memberList
+		sticky  string
+		want    []string
+	}{
+		{servers, "", []string{"d", "b", "a", "c", "self"}}, // the example in docs/reference/clients.md
+		{programs, "", []string{"b", "a", "self"}},
+		{programs, "a", []string{"a", "self"}},
+		{programs, "d", []string{"b", "a", "self"}},
+		{nil, "", []string{"self"}},
+	} {
+		node := NewTurns(Options{Node: "self", Peers: test.members, IDOf: func(name string) string { return name }})
+		if got := node.owners(Affinity{Key: "secret", Sticky: test.sticky}); !slices.Equal(got, test.want) {
+			t.Errorf("owners among %v, sticky %q = %v, want %v", test.members, test.sticky, got, test.want)
+		}
+	}
+}
