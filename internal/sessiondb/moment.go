@@ -15,7 +15,7 @@ func (t *sessionTable) begin(now time.Time) proto.Version {
 // sharedNow reads the clock by which all nodes order logins.
 func (t *sessionTable) sharedNow() time.Time { return t.records.Skew.Shared(t.records.Now()) }
 
-// AccessTo is like rules.AccessTo, but allows for a clock that has been set back since the ID ended. A
+// accessTo is like rules.AccessTo, but allows for a clock that has been set back since the ID ended. A
 // logout goes by that function instead, because in doubt it must count.
 func (t *sessionTable) accessTo(r *rules.Revision, began proto.Version, proof string) rules.Access {
 	if !r.IsLive() && rules.InFuture(r.End.At, t.sharedNow()) {

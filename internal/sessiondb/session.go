@@ -33,13 +33,13 @@ func JSON(text []byte) Value { return Value{Kind: proto.JSON, Data: text} }
 // Session is one request's view of a session. Changes are local to the view until [Manager.Commit] saves them. A
 // Session is safe for concurrent use, even during a save.
 type Session struct {
-	ended atomic.Pointer[storedRevision] // set to base once KeepLatestAlive has found that its ID has ended
+	ended atomic.Pointer[storedRevision] // set to the stored revision once KeepLatestAlive has found that its ID has ended
 
 	mu   sync.Mutex // guards the fields below; not held during a save, which works on a fork
 	late Callbacks  // set after the request's final save, to report late changes
 	// remember marks the cookie as persistent. It is stored only in the cookie, not in the session.
 	remember bool
-	// firstReads backs reads.Names, so that most requests allocate nothing for their reads.
+	// firstReads backs view.Reads.Names, so that most requests allocate nothing for their reads.
 	firstReads [4]string
 	lease      *Lease // the request's lease, or nil
 	view       rules.View
@@ -296,11 +296,11 @@ func (s *Session) Set(name string, v Value) {
 func (s *Session) Delete(name string) { s.modify(func() { s.view.Delete(name) }) }
 
 // Add adds n to an integer attribute. The commit applies the delta to the latest value, so concurrent additions do
-// not conflict, even under [Strict]. A missing or non-integer attribute counts as 0.
+// not conflict, even under [rules.Strict]. A missing or non-integer attribute counts as 0.
 func (s *Session) Add(name string, n int64) { s.modify(func() { s.view.Add(name, n) }) }
 
 // Append appends item, which must be valid JSON, to a JSON array attribute. The commit appends to the latest value, so
-// concurrent appends do not conflict, even under [Strict]. A missing or non-array attribute counts as empty.
+// concurrent appends do not conflict, even under [rules.Strict]. A missing or non-array attribute counts as empty.
 func (s *Session) Append(name string, item []byte) {
 	s.modify(func() { s.view.Append(name, bytes.Clone(item)) })
 }
@@ -396,7 +396,7 @@ func (s *Session) HasReadAttributes() bool {
 	return len(s.view.Reads.Names) > 0 || s.view.Reads.Listed
 }
 
-// HideReads declares that the application's reads cannot be observed; see [Reads].
+// HideReads declares that the application's reads cannot be observed; see [rules.Reads].
 func (s *Session) HideReads(toJSON func(Value) Value) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -220,7 +220,7 @@ func (r Rules) repeatTransition(read Fetched, t *Transition) (Plan, error) {
 }
 
 // inherit decides what the resulting session takes over from the old one. It returns a clone of the record to continue
-// from, or an error that refuses the transition. If StartsOver is set, the caller must drop that record's content.
+// from, or an error that refuses the transition. If startsOver is set, the caller must drop that record's content.
 //
 // checkOrigin has already refused the logins that would undo another request's logout.
 func inherit(read Fetched, t *Transition, repeats repetition) (next *proto.Session, startsOver bool, err error) {
@@ -262,7 +262,7 @@ func inherit(read Fetched, t *Transition, repeats repetition) (next *proto.Sessi
 	case t.InPlace && own.User != "" && cmp.Or(read.PreviousUser, read.User).Value.RevokesSession(own.Session):
 		// The user has logged out everywhere, which writes only the user's record, so this session has no tombstone
 		// yet. Setting or removing its user would make the revoked secret valid again, for a thief too.
-		// The record of own.User is read.PreviousUser if the user changes, and otherwise read.user.
+		// The record of own.User is read.PreviousUser if the user changes, and otherwise read.User.
 		return nil, false, ErrGone
 	case t.InPlace && t.User != "" && view.Access != MayBind && !t.KeepSecret:
 		// The secret came from a cookie, which an attacker may have planted (session fixation). Binding a user to it

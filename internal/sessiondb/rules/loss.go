@@ -95,7 +95,7 @@ func hasEnded(cause error) bool {
 	return !goesOn && (errors.Is(cause, ErrGone) || errors.Is(cause, ErrNotFound))
 }
 
-// Lose is like rules.lose for a login, a rotation or a logout, none of which can be dropped.
+// Lose is like [Rules.Lose] for a login, a rotation or a logout, none of which can be dropped.
 func (t *Transition) Lose(cause error) error {
 	if lost := t.refusal(cause); lost != nil {
 		return lost

@@ -32,7 +32,7 @@ type origin struct {
 // matches no request, so none may undo that logout.
 const otherRequests = 1
 
-// resumed is the DeletedBy of a session whose logout was only the first step of a login; see transition.resumes. Like
+// resumed is the DeletedBy of a session whose logout was only the first step of a login; see Transition.resumes. Like
 // an alias, such a tombstone stands for a session that lives on under its successor's ID.
 const resumed = math.MaxUint64
 
