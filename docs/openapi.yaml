@@ -2094,7 +2094,6 @@ components:
       properties:
         snapshot: { $ref: "#/components/schemas/Snapshot" }
         seen: { type: string, description: The call fails with 409 if an attribute that it writes has changed since. }
-        require: { type: object, description: "409 unless the session has an object for each name, at any depth." }
         clear: { type: boolean, description: Delete all attributes. }
         delete:
           type: array
@@ -2143,7 +2142,7 @@ components:
       type: object
       description: |
         What the web request has seen, against which its change is validated. Without it, the change is merged
-        unchecked. It excludes `seen`, `require`, `merge` and paths in `delete`. For a new session, it has the version
+        unchecked. It excludes `seen`, `merge` and paths in `delete`. For a new session, it has the version
         "0" and no attributes, and only describes the request. See docs/reference/clients.md.
       required: [version]
       additionalProperties: false

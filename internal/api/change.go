@@ -21,7 +21,6 @@ import (
 
 // change is everything that a web request did to its session. Its JSON form is the body of create, save and rotate.
 type change struct {
-	Require    attributes   `json:"require"`
 	Clear      bool         `json:"clear"`
 	Delete     []memberPath `json:"delete"`
 	Attributes attributes   `json:"attributes"`
@@ -188,7 +187,7 @@ func (ch *change) bytesRead(old proto.Attributes) (total int) {
 	for _, path := range ch.Delete {
 		read[path[0]] = read[path[0]] || len(path) > 1
 	}
-	for _, group := range []attributes{ch.Require, ch.Merge, ch.patch, ch.append} {
+	for _, group := range []attributes{ch.Merge, ch.patch, ch.append} {
 		for name := range group {
 			read[name] = true
 		}
@@ -205,9 +204,6 @@ func (ch *change) bytesRead(old proto.Attributes) (total int) {
 func (c Call) apply(ch *change, s *sessiondb.Session) error {
 	held := c.newReservation()
 	defer held.Release()
-	if err := ch.Require.requireIn(s, held); err != nil {
-		return err
-	}
 	if ch.Clear {
 		s.Replace(nil)
 	}

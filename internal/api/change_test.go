@@ -85,15 +85,14 @@ func TestSaveRejectsBadChangeAsAWhole(t *testing.T) {
 	r.expectAttributes(cookie, `{"n":1}`)
 }
 
-func TestSaveRequiresObjects(t *testing.T) {
+func TestSaveRefusesTheFieldRequire(t *testing.T) {
 	r := newRig(t)
-	const change = `{"require":{"o":{"a":{}}},"merge":{"o":{"a":{"b":1}}}}`
-	for _, before := range []string{`{}`, `{"o":null}`, `{"o":{}}`, `{"o":{"a":false}}`} {
-		cookie := r.start(before)
-		r.expectProblem(409, "conflict", "POST", save, change, cookie)
-		r.expectAttributes(cookie, before)
+	cookie := r.start(`{"o":{}}`)
+	got := r.expect(400, "POST", save, `{"require":{"o":{}},"merge":{"o":{"b":1}}}`, cookie).text
+	if !strings.Contains(got, `nknown field \"require\"`) {
+		t.Errorf("got %s, want the error for an unknown field", got)
 	}
-	r.expect(200, "POST", save, change, r.start(`{"o":{"a":{}}}`))
+	r.expectAttributes(cookie, `{"o":{}}`)
 }
 
 func TestSaveKeepsConcurrentNestedChanges(t *testing.T) {

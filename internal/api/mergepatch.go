@@ -3,7 +3,6 @@ package api
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
 
 	"klatch/internal/budget"
@@ -22,7 +21,6 @@ const (
 	setAndDelete mergeMode = iota // RFC 7396: null removes a member, and any other value replaces it
 	setOnly                       // null is a value like any other
 	deleteOnly                    // null removes a member, and no member or object is created
-	existingOnly                  // every member must already be an object, or the merge fails with ErrConflict
 )
 
 // mergeInto applies a to the attributes of s as a merge patch. It indexes the members of the objects that it merges,
@@ -49,23 +47,6 @@ func (a attributes) mergeInto(s *sessiondb.Session, mode mergeMode, held *budget
 				return err
 			}
 			s.Set(name, sessiondb.JSON(merged))
-		}
-	}
-	return nil
-}
-
-// requireIn returns a ConflictError unless s has an object for every name in a, at any depth.
-func (a attributes) requireIn(s *sessiondb.Session, held *budget.Reservation) error {
-	for name, nested := range a {
-		err := rules.ErrConflict
-		if old, exists := s.Peek(name); exists && old.Kind == proto.JSON && isObject(old.Data) {
-			_, err = merge(old.Data, nested, existingOnly, held)
-		}
-		if errors.Is(err, rules.ErrConflict) {
-			return &rules.ConflictError{Current: s.Version(), Attribute: name}
-		}
-		if err != nil {
-			return err
 		}
 	}
 	return nil
@@ -112,10 +93,7 @@ func appendMerged(text []byte, target, patch jsonValue, at level) (_ []byte, err
 	}
 	text = append(text, '{')
 	for _, m := range pairMembers(target, patch, count) {
-		switch {
-		case at.mode == existingOnly && m.patch.raw != "" && !m.old.isObject():
-			return nil, rules.ErrConflict
-		case at.mode == deleteOnly && (m.old.raw == "" || m.patch.isObject() && !m.old.isObject()):
+		if at.mode == deleteOnly && (m.old.raw == "" || m.patch.isObject() && !m.old.isObject()) {
 			m.patch = jsonValue{}
 		}
 		if m.patch.raw == "null" && at.mode != setOnly || m.patch.raw == "" && m.old.raw == "" {

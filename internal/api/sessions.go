@@ -75,7 +75,7 @@ func (c Call) createSession() error {
 	}
 	draft := sessiondb.Draft{Secret: ch.Secret, Request: ch.request, User: ch.user(), Label: ch.Label}
 	draft.Proof = c.Request.Header.Get(proofHeader)
-	_, draft.FirstVisit = c.preference("first-visit") // not a field, which a node of 0.1.x would refuse
+	_, draft.FirstVisit = c.preference("first-visit")
 	if c.cookie.Secret != "" {
 		draft.Replaces = c.cookie.Secret.ID()
 	}

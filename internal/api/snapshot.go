@@ -51,9 +51,9 @@ func (c Call) readSnapshot(ch *change, trailer []byte) error {
 		return nil
 	}
 	nested := slices.ContainsFunc(ch.Delete, func(path memberPath) bool { return len(path) > 1 })
-	if !isObject(ch.Snapshot) || nested || len(ch.Merge)+len(ch.Require) > 0 || ch.Seen != nil {
+	if !isObject(ch.Snapshot) || nested || len(ch.Merge) > 0 || ch.Seen != nil {
 		return problem.BadRequest(`Field "snapshot" must be an object, and goes with whole attributes: ` +
-			`send no "merge", "require" or "seen", and no path in "delete".`)
+			`send no "merge" or "seen", and no path in "delete".`)
 	}
 	var body snapshotBody
 	if err := c.parseJSON(ch.Snapshot, &body); err != nil {

@@ -18,9 +18,9 @@ type serialKind struct {
 	hidden    bool // like gorilla/sessions
 	logsIn    bool // a rotation is an unnamed login, which also succeeds from an alias
 	remote    bool // like a client of the HTTP API, whose snapshot advances only by its own writes
-	unchecked bool // like a client of 0.1.0, which names no snapshot
+	unchecked bool // like an API call that names no snapshot
 	locked    bool // every POST holds the lock
-	// unmarked makes a remote save under the lock count as one that has only waited for it, as all did in 0.2.0.
+	// unmarked makes a remote save under the lock count as one that has only waited for it.
 	unmarked bool
 }
 

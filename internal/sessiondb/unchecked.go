@@ -10,8 +10,8 @@ import (
 // uncheckedMemory is how long a node reports a save that named no snapshot.
 const uncheckedMemory = 15 * time.Minute
 
-// NoteUnchecked records that an application of the tenant has saved without a [Snapshot], as the clients of 0.1.x do.
-// Such an application looks healthy, but is open to write skew.
+// NoteUnchecked records that an application of the tenant has saved without a [rules.Snapshot], as a hand-made
+// client of the HTTP API may. Such an application looks healthy, but is open to write skew.
 func (m *Manager) NoteUnchecked() { m.unchecked.Store(m.tenant, m.Now()) }
 
 // Unchecked returns the sorted names of all tenants for which NoteUnchecked was called recently on this node.

@@ -112,13 +112,8 @@ func TestSummarizeCombinesNodes(t *testing.T) {
 	one.AddConflict("blog", overwritten("draft", add))
 	other.AddConflict("shop", Entry{"cart_9", checkout, Counts{Refused: 1}, noon.Add(-time.Minute)})
 	other.AddConflict("shop", overwritten("cart_7", add))
-	writersOnOldNode := []Entry{
-		{Attribute: "cart_*", Route: checkout},
-		{Attribute: "cart_*", Route: Route{"spring-boot", "POST", "/remove"}},
-		{Attribute: "language", Route: add},
-	}
 
-	got := Summarize(slices.Concat(one.Entries("shop", noon), other.Entries("shop", noon), writersOnOldNode))
+	got := Summarize(slices.Concat(one.Entries("shop", noon), other.Entries("shop", noon)))
 	want := []Race{{
 		Attribute: "cart_*", Counts: Counts{Overwritten: 3, Refused: 1},
 		Routes: []Entry{{"cart_*", checkout, Counts{Overwritten: 2, Refused: 1}, noon}, overwritten("cart_*", add)},

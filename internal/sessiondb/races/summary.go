@@ -34,9 +34,7 @@ func (r Race) Subject() string { return subject(r.Attribute) }
 func Summarize(entries []Entry) []Race {
 	byAttribute := map[string][]Entry{}
 	for _, e := range sum(entries) {
-		if e.Total() > 0 { // a node of 0.2.0 also reports the routes that have merely written an attribute
-			byAttribute[e.Attribute] = append(byAttribute[e.Attribute], e)
-		}
+		byAttribute[e.Attribute] = append(byAttribute[e.Attribute], e)
 	}
 	races := []Race{}
 	for attribute, routes := range byAttribute {
