@@ -33,7 +33,7 @@ func JSON(text []byte) Value { return Value{Kind: proto.JSON, Data: text} }
 // Session is one request's view of a session. Changes are local to the view until [Manager.Commit] saves them. A
 // Session is safe for concurrent use, even during a save.
 type Session struct {
-	ended atomic.Pointer[storedRevision] // set to the stored revision once KeepLatestAlive has found that its ID has ended
+	ended atomic.Pointer[storedRevision] // set to its base once KeepLatestAlive has found that its ID has ended
 
 	mu   sync.Mutex // guards the fields below; not held during a save, which works on a fork
 	late Callbacks  // set after the request's final save, to report late changes
