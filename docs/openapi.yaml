@@ -1379,6 +1379,17 @@ paths:
                               method: { type: string }
                               path: { type: string }
                               last: { type: string, format: date-time, description: The latest conflict. }
+                  waits:
+                    type: array
+                    description: The routes whose actions have waited for their session's turn, most first.
+                    items:
+                      type: object
+                      properties:
+                        method: { type: string }
+                        path: { type: string }
+                        granted: { type: integer }
+                        gaveUp: { type: integer, description: They have gone on without the turn. }
+                        last: { type: string, format: date-time }
                   unreachable:
                     type: array
                     items: { type: string }

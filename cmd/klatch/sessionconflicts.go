@@ -19,8 +19,8 @@ func newSessionConflicts() *cobra.Command {
 	var client cli.Client
 	return client.TenantCommand(&cobra.Command{
 		Use:   "conflicts",
-		Short: "List the routes whose concurrent requests lose changes",
-		Long: `List the routes whose concurrent requests lose changes.
+		Short: "List the routes whose concurrent requests conflict, or wait for turns",
+		Long: `List the routes whose concurrent requests conflict, or wait for turns.
 
 A save in conflict has overwritten another request's change, has been dropped, or has been refused. Each node keeps a
 route's counts in memory, until a day after its last conflict.`,
@@ -41,6 +41,10 @@ func writeConflicts(w io.Writer, conflicts admin.Conflicts) {
 		fmt.Fprintf(w, "The conflicts on %s are missing. Those nodes did not respond.\n",
 			strings.Join(conflicts.Unreachable, ", "))
 	}
+	if len(conflicts.Waits) > 0 {
+		writeWaits(w, conflicts.Waits)
+		fmt.Fprintln(w)
+	}
 	if len(conflicts.Races) == 0 {
 		fmt.Fprintln(w, "No recent conflicts.")
 		return
@@ -58,5 +62,13 @@ func writeRace(w io.Writer, race races.Race) {
 	for _, e := range race.Routes {
 		fmt.Fprintf(w, "  %s\t%d\t%d\t%d\t%s\n",
 			terminal.Escape(e.String()), e.Overwritten, e.Dropped, e.Refused, e.Last.Format(time.RFC3339))
+	}
+}
+
+func writeWaits(w io.Writer, waits []races.Waiting) {
+	fmt.Fprintln(w, "Waits for a turn:")
+	fmt.Fprintln(w, "  ROUTE\tGRANTED\tGAVE UP\tLAST")
+	for _, e := range waits {
+		fmt.Fprintf(w, "  %s\t%d\t%d\t%s\n", terminal.Escape(e.String()), e.Granted, e.GaveUp, e.Last.Format(time.RFC3339))
 	}
 }

@@ -48,6 +48,10 @@ func TestSecondActionLoadsAfterTheFirstHasSaved(t *testing.T) {
 			t.Errorf("the second action has loaded %s, want the first one's cart", second.text)
 		}
 
+		if waits := r.manager.Waits(r.tenant.Space); len(waits) != 1 || waits[0].Path != "/cart" || waits[0].Granted != 1 {
+			t.Errorf("waits = %v, want one granted for /cart", waits)
+		}
+
 		// An explicit save on a new route keeps the turn.
 		body = second.naming(`"attributes":{"cart":[1,2]}`, "")
 		r.expectTurn(r.expect(200, "POST", save, body, cookie, action(2, "/cart"), second.echo(turnHeader)), "at=n1")

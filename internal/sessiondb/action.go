@@ -60,11 +60,7 @@ func (a *Action) Wait(ctx context.Context, s *Session, sticky bool) proto.Versio
 	}
 	began := time.Now()
 	taken := a.m.turns.Take(ctx, a.turn, a.affinity(s, sticky), true)
-	if a.Ticket() != "" {
-		a.m.turnWaits.Observe(time.Since(began))
-	} else {
-		a.m.futileWaits.Observe(time.Since(began))
-	}
+	a.m.noteWait(a.turn.Route, time.Since(began), a.Ticket() != "")
 	return taken.Version
 }
 

@@ -46,6 +46,22 @@ func (m *Manager) NoteConflict(route races.Route, result *rules.Result, err erro
 // Conflicts returns what this node knows about the recent conflicts of the tenant with the given key prefix.
 func (m *Manager) Conflicts(tenant string) []races.Entry { return m.conflicts.Entries(tenant, m.Now()) }
 
+// noteWait counts and lists an action that has waited for its turn.
+func (m *Manager) noteWait(route races.Route, took time.Duration, granted bool) {
+	wait := races.Waiting{Route: route, Last: m.Now().UTC()}
+	if granted {
+		wait.Granted = 1
+		m.turnWaits.Observe(took)
+	} else {
+		wait.GaveUp = 1
+		m.futileWaits.Observe(took)
+	}
+	m.waits.Add(m.tenant, wait)
+}
+
+// Waits is like Conflicts for the routes whose actions have waited for turns.
+func (m *Manager) Waits(tenant string) []races.Waiting { return m.waits.Routes(tenant, m.Now()) }
+
 // Racing returns the names of all tenants that have had a conflict on this node in the last hour.
 func (m *Manager) Racing() []string {
 	tenants := m.conflicts.Tenants(m.Now().Add(-racingMemory))

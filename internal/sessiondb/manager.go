@@ -67,6 +67,7 @@ type shared struct {
 	conflicts *races.Log
 
 	turns       *actions.Turns
+	waits       *races.WaitLog
 	turnWaits   metrics.Histogram // that have ended with the turn
 	futileWaits metrics.Histogram // the others
 	unchecked   sync.Map          // the time of each tenant's last NoteUnchecked
@@ -98,7 +99,7 @@ func New(opts Options) (*Manager, error) {
 	opts.Turns.Node = opts.Records.Node
 	m := &Manager{&shared{
 		opts: opts, records: opts.Records, locks: newLockTable(opts.Records, opts.Gone), conflicts: races.NewLog(),
-		turns: actions.NewTurns(opts.Turns),
+		turns: actions.NewTurns(opts.Turns), waits: races.NewWaitLog(),
 	}, proto.DefaultTenant, opts.Settings.withDefaults(), new(userWatch), rules.Application{}}
 	m.sessions = newSessionTable(m.records, tableOptions{
 		locks: m.locks, writable: opts.Writable, replicates: m.replicates, notified: m.onNotification,
@@ -133,6 +134,7 @@ func (m *Manager) Unregister() {
 	m.others.Delete(m.tenant)
 	m.unchecked.Delete(m.tenant)
 	m.conflicts.Forget(m.tenant)
+	m.waits.Forget(m.tenant)
 	m.sessions.deadlines.CancelFunc(func(key proto.Key) bool { return key.Tenant == m.tenant })
 }
 

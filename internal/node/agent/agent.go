@@ -97,6 +97,9 @@ func (a *Agent) Register(mux *cluster.Mux) {
 	cluster.Handle(mux, ConflictsMethod, func(_ context.Context, space string) ([]races.Entry, error) {
 		return a.Sessions.Conflicts(space), nil
 	})
+	cluster.Handle(mux, WaitsMethod, func(_ context.Context, space string) ([]races.Waiting, error) {
+		return a.Sessions.Waits(space), nil
+	})
 	cluster.Handle(mux, DrainMethod, func(_ context.Context, r DrainRequest) (struct{}, error) {
 		a.Node.Drain(!r.Now)
 		return struct{}{}, nil

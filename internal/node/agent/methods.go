@@ -16,6 +16,8 @@ var (
 	CachesMethod = cluster.Method[CacheQuery, []Cache]{Name: "admin.caches"}
 	// ConflictsMethod takes the storage space of a tenant.
 	ConflictsMethod = cluster.Method[string, []races.Entry]{Name: "admin.conflicts"}
+	// WaitsMethod does the same for the routes that wait for turns.
+	WaitsMethod = cluster.Method[string, []races.Waiting]{Name: "admin.waits"}
 	// LogLevelMethod sets the log level, and returns the previous one.
 	LogLevelMethod = cluster.Method[string, string]{Name: "admin.log-level", AnyMember: true}
 )
