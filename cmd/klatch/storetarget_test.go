@@ -123,7 +123,7 @@ func TestStoreCommandsFollowTheNode(t *testing.T) {
 			if !found {
 				t.Fatalf("store restore = %v, want a command that replaces the records", err)
 			}
-			wantWords(t, mustRun(t, strings.Fields(advice)...), "restored in "+scheme+data)
+			wantWords(t, mustRun(t, strings.Fields(advice+" --undo-logouts")...), "restored in "+scheme+data)
 			waitForOutput(t, "ann", "session", "list", admin)
 			if files, _ := filepath.Glob("*"); len(files) != 1 {
 				t.Errorf("the working directory has %s, want only the backup", files)
