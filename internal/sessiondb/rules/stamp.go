@@ -2,7 +2,6 @@ package rules
 
 import (
 	"math"
-	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -31,7 +30,7 @@ const (
 
 // timeLayouts are those of JavaScript's and Python's JSON, of Python's str, and of Flask.
 var timeLayouts = []string{
-	time.RFC3339, "2006-01-02T15:04:05", time.DateTime, time.DateTime + "Z07:00", http.TimeFormat,
+	time.RFC3339, "2006-01-02T15:04:05", time.DateTime, time.DateTime + "Z07:00", time.RFC1123,
 }
 
 // stamps compares the values of one save.
