@@ -17,7 +17,6 @@ const secret =
 // KLATCH_NODES, KLATCH_TOKEN_FILE and KLATCH_CA in the environment name the cluster.
 const store = new KlatchStore({
   application: "shop", // only servers with this name share the sessions and users
-  lockPaths: ["/cart"], // a session's requests below /cart take turns, so that two tabs cannot lose an item
   user: (session) => session.user, // for the list of devices and "log out everywhere"
 });
 
@@ -75,6 +74,7 @@ app.get("/", async (req, res) => {
   });
 });
 
+// A session's POST requests take turns, so two tabs cannot lose an item.
 const changeCart = (change) => (req, res) => {
   const item = req.body?.item;
   if (!productIds.includes(item)) return res.status(400).send("There is no such product.");

@@ -12,8 +12,8 @@ export interface KlatchStoreOptions extends ConnectionOptions {
    */
   application: string;
   /**
-   * Path prefixes below which a session's requests run one at a time, each with an optional method: `/cart`, or
-   * `POST /`. Needs the middleware.
+   * Path prefixes below which a session's requests run one at a time, each with an optional method: `/checkout`, or
+   * `POST /pay`. They are for side effects that must not repeat, and need the middleware.
    */
   lockPaths?: readonly string[];
   /** Path prefixes that are exempt from `lockPaths`, such as a logout or a long poll. They still have their session. */

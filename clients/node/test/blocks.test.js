@@ -9,7 +9,7 @@ const { inOrder, invoke, login, logout, send, set, startNode, startSite } = requ
 const { captureTimers, isLocked, untilUnlocked } = require("./locks.js");
 
 let node;
-before(async () => (node = await startNode()));
+before(async () => (node = await startNode("--session.turns=off")));
 after(() => node.stop());
 
 /** Returns a site, a browser with a session, and a function that turns steps into a handler with one block. */
@@ -174,14 +174,15 @@ test("earlier references to the session, and to values that are up to date, stay
 
 test("a stamped POST that loads the session during another's block succeeds", async (t) => {
   const { browser, block } = await start(t);
-  const stampAndRead = (stamp) => inOrder(set({ stamp }), (req) => req.session.count);
+  const now = Date.now();
+  const stampAndRead = (ms) => inOrder(set({ stamp: now + ms }), (req) => req.session.count);
   let finishSecond;
   async function beginSecond() {
     finishSecond = await browser.begin(inOrder(stampAndRead(2), block(increment)), "/", "POST");
   }
   await succeeds(browser.visit(inOrder(stampAndRead(1), block(beginSecond, increment)), "/", "POST"));
   await succeeds(finishSecond());
-  assert.deepEqual(await browser.values(), { count: 2, stamp: 1 });
+  assert.deepEqual(await browser.values(), { count: 2, stamp: now + 1 });
 });
 
 test("a block has saved earlier changes, or else released the lock, in one call when it resolves", async (t) => {

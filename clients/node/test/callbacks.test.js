@@ -10,7 +10,7 @@ const { until } = require("./fake-nodes.js");
 const { inOrder, invoke, listen, login, send, set, startNode, startSite } = require("./site.js");
 
 let node;
-before(async () => (node = await startNode()));
+before(async () => (node = await startNode("--session.turns=off")));
 after(() => node.stop());
 
 const save = (req) => invoke(req.session, "save");

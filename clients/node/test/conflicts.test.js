@@ -20,7 +20,13 @@ const {
 
 let node;
 let strict;
-before(async () => ([node, strict] = await Promise.all([startNode(), startNode("--session.conflict=strict")])));
+before(
+  async () =>
+    ([node, strict] = await Promise.all([
+      startNode("--session.turns=off"),
+      startNode("--session.turns=off", "--session.conflict=strict"),
+    ])),
+);
 after(() => Promise.all([node.stop(), strict.stop()]));
 
 const save = (req) => invoke(req.session, "save");

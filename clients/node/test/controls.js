@@ -8,10 +8,10 @@ const { startNode, startRedis, startSite } = require("./site.js");
  * Starts a node and Redis for the tests of a file. Returns them, and `testOn`, which runs a test on some of
  * "middleware", "plain" and "connect-redis". That test gets a function that starts a site, and the name.
  */
-function withControl() {
+function withControl(...flags) {
   const servers = {};
   before(async () => {
-    [servers.node, servers.redis] = await Promise.all([startNode(), startRedis()]);
+    [servers.node, servers.redis] = await Promise.all([startNode(...flags), startRedis()]);
   });
   after(() => {
     servers.node.stop();

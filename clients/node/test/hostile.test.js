@@ -20,7 +20,7 @@ const RESPONSES = ["page", "redirect", "bug", "bugAfterResponse", "withoutWaitin
 const LOCK_WAIT_MS = 25; // after which a request is taken to wait for a lock, and the visitor goes on
 
 let node;
-before(async () => (node = await startNode()));
+before(async () => (node = await startNode("--session.turns=off")));
 after(() => node.stop());
 
 async function startApp(t, ...args) {

@@ -5,22 +5,24 @@ const { AsyncResource } = require("node:async_hooks");
 const { on, once } = require("node:events");
 const http = require("node:http");
 const http2 = require("node:http2");
+const https = require("node:https");
 const net = require("node:net");
 const { PassThrough, pipeline, promises } = require("node:stream");
 const { text } = require("node:stream/consumers");
 const { after, before, test } = require("node:test");
 const { setTimeout: sleep } = require("node:timers/promises");
+const tls = require("node:tls");
 const { KlatchStore } = require("connect-klatch");
 const express4 = require("express4");
 const expressWs = require("express-ws");
 const methodOverride = require("method-override");
 const { WebSocket, WebSocketServer } = require("ws");
-const { until } = require("./fake-nodes.js");
+const { certificate, until } = require("./fake-nodes.js");
 const { captureTimers, isLocked, untilUnlocked } = require("./locks.js");
 const { invoke, listen, set, startNode, startSite } = require("./site.js");
 
 let node;
-before(async () => (node = await startNode()));
+before(async () => (node = await startNode("--session.turns=off")));
 after(() => node.stop());
 
 async function start(t, options) {
@@ -43,8 +45,10 @@ function connect(t, site) {
 /** Sends a request, and returns the arguments of its handler, whose part the test then plays. */
 function request({ site, cookieHeader }, socket, headers = "") {
   return new Promise((resolve) => {
-    const index =
-      site.handlers.push((req, res, next) => resolve({ req, res, next: AsyncResource.bind(next), socket })) - 1;
+    function handler(req, res, next) {
+      resolve({ req, res, next: AsyncResource.bind(next), inRoute: AsyncResource.bind((step) => step()), socket });
+    }
+    const index = site.handlers.push(handler) - 1;
     socket.write(`GET / HTTP/1.1\r\nHost: a\r\nHandler: ${index}\r\nCookie: ${cookieHeader}\r\n${headers}\r\n`);
   });
 }
@@ -81,6 +85,19 @@ for (const [name, steps] of Object.entries({
     ({ res }) => res.write("a"),
     ({ req }) => req.session.save(() => assert.fail("a bug")),
   ],
+  "an error after the headers": [({ res }) => res.write("a"), ({ next }) => next(new Error())],
+  "an error after the headers, outside the request's context": [
+    ({ res }) => res.write("a"),
+    ({ req }) => req.next(new Error()),
+  ],
+  "an error after the headers, for a browser that has left": [
+    ({ res }) => res.write("a"),
+    disconnect,
+    ({ next }) => next(new Error()),
+  ],
+  "req.destroy": [({ req, inRoute }) => inRoute(() => req.destroy())],
+  "req.destroy with an error": [({ req, inRoute }) => inRoute(() => req.destroy(new Error()))],
+  "socket.destroy": [({ req, inRoute }) => inRoute(() => req.socket.destroy())],
   "a failed pipeline": [({ res }) => pipeline(new PassThrough().destroy(new Error()), res, () => {})],
   "an aborted pipe": [({ res }) => new PassThrough().pipe(res), disconnect],
   "an aborted generator": [({ res }) => pipeline(endless, res, () => {}), disconnect],
@@ -104,15 +121,9 @@ for (const [name, steps] of Object.entries({
 
 for (const [name, steps] of Object.entries({
   "an abandoned long poll": [disconnect],
-  "an error after the headers": [({ res }) => res.write("a"), ({ next }) => next(new Error())],
-  "req.destroy": [({ req }) => req.destroy()],
-  "socket.destroy": [({ req }) => req.socket.destroy()],
-  "the server's timeout": [({ res }) => res.setTimeout(1)],
-  "an error after the headers, for a browser that has left": [
-    ({ res }) => res.write("a"),
-    disconnect,
-    ({ next }) => next(new Error()),
-  ],
+  "an abandoned stream": [({ res, inRoute }) => inRoute(() => res.write("a")), disconnect],
+  "socket.destroy by other code": [({ req }) => req.socket.destroy()],
+  "the server's timeout": [({ res, inRoute }) => inRoute(() => res.setTimeout(1))],
 })) {
   test(`a lock is lost 30 seconds after the connection has closed: ${name}`, async (t) => {
     const { site, browser, id } = await start(t);
@@ -165,6 +176,52 @@ for (const [name, how, headers] of [
     assert.deepEqual(await browser.values(), { count: 1 });
   });
 }
+
+test("a visitor cannot shed a lock by leaving while the route writes to a TLS socket", async (t) => {
+  const { site, browser, id } = await start(t);
+  const { key, cert } = certificate(t, "DNS:a").tls;
+  const server = https.createServer({ key, cert }, (req, res) => {
+    site.middleware(req, res, () => server.emit("route", req, res, AsyncResource.bind(res.write.bind(res))));
+  });
+  const { port } = new URL(await serve(t, server));
+  for (const how of ["end", "destroy", "resetAndDestroy"]) {
+    const raw = net.connect(port, "127.0.0.1").on("error", () => {});
+    const socket = tls.connect({ socket: raw, ca: cert, servername: "a" }).on("error", () => {});
+    socket.resume().write(`GET / HTTP/1.1\r\nHost: a\r\nCookie: ${browser.cookieHeader}\r\n\r\n`);
+    const [req, res, write] = await once(server, "route");
+    (how === "end" ? socket : raw)[how]();
+    await until(() => {
+      write("a".repeat(100_000));
+      return req.socket.closed;
+    });
+    assert.ok(await isLocked(node, id), how);
+    res.end();
+    await untilUnlocked(node, id);
+  }
+});
+
+test("a visitor cannot shed a lock by pipelining a request that fails after its headers", async (t) => {
+  const { site, browser, id } = await start(t);
+  const socket = connect(t, site);
+  const locked = await request(browser, socket);
+  locked.res.write("a");
+  const failing = await request(site.browser(), socket);
+  failing.res.write("a");
+  await disconnect(locked, () => failing.next(new Error()));
+  assert.ok(await isLocked(node, id));
+  locked.res.end();
+  await untilUnlocked(node, id);
+});
+
+test("an error after the headers ends the lock on Express 4", async (t) => {
+  const { site, browser, id } = await start(t, { express: express4 });
+  captureTimers(t, 30_000);
+  const { req, res } = await request(browser, connect(t, site));
+  res.write("a");
+  req.next(new Error());
+  await untilUnlocked(node, id);
+  assert.ok(called(site, "DELETE /v1/session/lock"), "the lock has only expired");
+});
 
 test("a handler that never responds loses the lock after five minutes, and cannot save", async (t) => {
   const { site, browser, id } = await start(t);

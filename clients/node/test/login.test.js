@@ -209,7 +209,7 @@ test("a slow request does not undo the logout of a user that klatch does not kno
       assert.equal((await browser.visit(step)).status, 200);
       const slow = await browser.begin(step, "/", "POST");
       await browser.visit(end);
-      assert.equal((await slow()).status, end === destroy ? 409 : 200); // 200 drops the count
+      assert.equal((await slow()).status, 409);
       assert.ok(!(await browser.values()).account);
     }
   }

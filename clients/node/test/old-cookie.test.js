@@ -8,7 +8,7 @@ const lusca = require("lusca");
 const { ALL, KLATCH, withControl } = require("./controls.js");
 const { copyToNewId, inOrder, invoke, login, logout, send, set } = require("./site.js");
 
-const { servers, testOn } = withControl();
+const { servers, testOn } = withControl("--session.turns=off");
 const user = (session) => session.userId;
 const save = (req) => invoke(req.session, "save");
 const post = (browser, handler, path = "/") => browser.visit(handler, path, "POST");

@@ -8,7 +8,7 @@ const { Random, forEachSeed } = require("./random.js");
 const { copyToNewId, inOrder, invoke, login, logout, set, startNode, startSite } = require("./site.js");
 
 let node;
-before(async () => (node = await startNode()));
+before(async () => (node = await startNode("--session.turns=off")));
 after(() => node.stop());
 
 const json = (value) => JSON.parse(JSON.stringify({ value })).value;

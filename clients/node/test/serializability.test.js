@@ -10,7 +10,7 @@ const { Random, forEachSeed } = require("./random.js");
 const { invoke, set, startNode, startSite } = require("./site.js");
 
 let node;
-before(async () => (node = await startNode()));
+before(async () => (node = await startNode("--session.turns=off")));
 after(() => node.stop());
 
 const namesOf = (session) =>

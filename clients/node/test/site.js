@@ -70,10 +70,12 @@ async function send(url, options, body) {
 /**
  * Starts an application whose requests run the handlers that the test passes to `visit`. A proxy records its calls to
  * the node in `calls`. `fault(call)` may return a status or a problem to respond with, or "drop" to lose the node's
- * response. A `plain` site uses `session({ store })` instead of the middleware.
+ * response. A `plain` site uses `session({ store })` instead of the middleware. With `passport: false`, it has no
+ * Passport.
  */
 async function startSite(t, node, settings = {}) {
-  const { express = require("express"), plain, store, session, before = [], after = [], ...options } = settings;
+  const { express = require("express"), plain, store, session, before = [], after = [], ...rest } = settings;
+  const { passport: hasPassport = true, ...options } = rest;
   const site = { calls: [], errors: [], warnings: [], handlers: [], fault: () => {} };
   const proxy = await listen(t, forward, (upgrade) => acceptSocket(upgrade, forward));
   async function forward(req, res) {
@@ -87,6 +89,7 @@ async function startSite(t, node, settings = {}) {
       if (typeof fault === "number") return res.writeHead(fault).end();
       if (fault?.status) return res.writeHead(fault.status).end(JSON.stringify(fault));
       const response = await send(node.url + url, { method, headers }, call.body);
+      call.turn = response.headers["klatch-turn"];
       if (fault === "drop") return res.destroy();
       res.writeHead(response.status, response.headers).end(response.body);
     } catch {
@@ -115,7 +118,8 @@ async function startSite(t, node, settings = {}) {
   passport.deserializeUser((user, done) => done(null, user));
   const app = express().set("env", "test").set("trust proxy", true);
   const sessions = (req, res, next) => site.middleware(req, res, next);
-  app.use(...before, sessions, passport.session(), ...after, async (req, res, next) => {
+  const logins = hasPassport ? [passport.session()] : [];
+  app.use(...before, sessions, ...logins, ...after, async (req, res, next) => {
     try {
       const handler = site.handlers[req.get("Handler")];
       await handler(req, res, next);

@@ -48,7 +48,14 @@ test("a read is one call, and a write sends only the change", async (t) => {
   assert.deepEqual(JSON.parse(site.calls[2].body), {
     attributes: { cart: { tea: 2, note: "unchanged" } },
     delete: [],
-    snapshot: { version, framework: "express", method: "GET", route: "/", bookkeeping: ["cookie"] },
+    snapshot: {
+      version,
+      framework: "express",
+      method: "GET",
+      route: "/",
+      libraries: ["passport"],
+      bookkeeping: ["cookie"],
+    },
   });
   assert.equal(site.calls.length, 3);
   assert.equal(site.calls[2].socket, site.calls[0].socket);

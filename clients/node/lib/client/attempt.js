@@ -7,7 +7,7 @@ class TimeoutError extends Error {}
 
 /** One request to one address, with its time limits. The first result counts, and later ones are ignored. */
 class Attempt {
-  response; // a promise of `status`, `proof` and `body`
+  response; // a promise of `status`, `proof`, `turn` and `body`
   ended = false;
   #resolve;
   #reject;
@@ -18,10 +18,10 @@ class Attempt {
    * `timeout` limits the wait for a connection, and then again the wait for the response. `callBegan` and `deadline`
    * are the start and the deadline of the call to which this attempt belongs.
    *
-   * A `waiting` attempt asks the node to wait for a session's lock. A `background` attempt is a probe or a request for
-   * the list of members: it is sent before any calls, and does not keep the process alive. An `anonymous` attempt has
-   * no token, so it can go as an HTTP request if there is no WebSocket. With `bypassSocket`, it goes as an HTTP request
-   * even if there is a WebSocket.
+   * A `waiting` attempt asks the node to wait for a session's lock or turn. A `background` attempt is a probe or a
+   * request for the list of members: it is sent before any calls, and does not keep the process alive. An `anonymous`
+   * attempt has no token, so it can go as an HTTP request if there is no WebSocket. With `bypassSocket`, it goes as an
+   * HTTP request even if there is a WebSocket.
    */
   constructor(request, { timeout, callBegan, deadline = Infinity, waiting, background, anonymous, bypassSocket }) {
     this.request = request;
@@ -53,10 +53,10 @@ class Attempt {
     this.#stopTimer = startTimer(ms, expire, { ref: !this.background });
   }
 
-  respond(status, proof, text) {
+  respond(status, proof, turn, text) {
     if (this.ended) return;
     this.#end();
-    this.#resolve({ status, proof, body: parseJson(text) });
+    this.#resolve({ status, proof, turn, body: parseJson(text) });
   }
 
   fail(error) {

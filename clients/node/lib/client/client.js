@@ -4,6 +4,7 @@ const { Console } = require("node:console");
 const { readFileSync } = require("node:fs");
 const { validateHeaderValue } = require("node:http");
 const { createSecureContext } = require("node:tls");
+const { callAdvisory } = require("./advisory.js");
 const { ATTEMPT_MS, Call } = require("./call.js");
 const { Cluster } = require("./cluster.js");
 const { KlatchError, checkOption, isFailure } = require("./errors.js");
@@ -48,7 +49,7 @@ class Client {
    * Calls with the same `affinity` prefer the same node, which then has the session cached. `wait` is how many
    * milliseconds a lock, save or rotation may wait for the session's lock. A `logout` is attempted even in an outage.
    * A job may log a user out right after its start, so a logout first `identifies` the cluster: it waits for the probes
-   * that show whether the nodes share one store.
+   * that show whether the nodes share one store. An `advisory` call follows the rules of callAdvisory instead.
    *
    * The other options are for caches. With `write: false`, a POST does not count as a write of a session. An `optional`
    * call has a fallback, so it tries each address at most once. `slack` adds milliseconds to each attempt's timeout.
@@ -64,6 +65,7 @@ class Client {
     this.#counters.calls++;
     if (this.cluster.identity.mismatch) this.#counters.failures++;
     this.cluster.identity.check();
+    if (options.advisory) return callAdvisory(this.cluster, { method, path, headers }, options);
     const began = performance.now();
     const mayRetry = () => !write || logout || performance.now() >= this.#writesFailUntil;
     const request = { method, path, headers, body, affinity, wait, logout, optional, slack };

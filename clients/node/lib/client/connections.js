@@ -210,7 +210,10 @@ function readResponse(res, attempt) {
     if (attempt.background && size > MAX_BACKGROUND_BYTES) res.destroy(new Error("the response is too large"));
   });
   res.on("error", (error) => attempt.fail(error));
-  res.on("end", () => attempt.respond(res.statusCode, res.headers["klatch-proof"], Buffer.concat(chunks).toString()));
+  res.on("end", () => {
+    const { statusCode, headers } = res;
+    attempt.respond(statusCode, headers["klatch-proof"], headers["klatch-turn"], Buffer.concat(chunks).toString());
+  });
 }
 
 function limitTcpHandshake(socket) {

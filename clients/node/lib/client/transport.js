@@ -22,7 +22,7 @@ class Transport {
   // The number of attempts that have not ended. A Set of them would keep finished requests in memory; see "Garbage
   // collection" in ../index.js.
   #inFlight = 0;
-  #waiting = new Set(); // the attempts that wait for a session's lock
+  #waiting = new Set(); // the attempts that wait for a session's lock or turn
   #background = new Set(); // the probes, and the requests for the list of members
   // The attempts that cannot be sent yet, because no connection is open or has room, as `{ attempt, send }`. The last
   // entry is sent first.

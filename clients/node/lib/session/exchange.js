@@ -2,6 +2,7 @@
 
 const onHeaders = require("on-headers");
 const { KlatchError } = require("../client/errors.js");
+const { Action } = require("./action.js");
 const { changedNames, equal, isModified, toAttributes } = require("./attributes.js");
 const { isHttps, restoreCookie } = require("./cookies.js");
 const { newSession } = require("./id-change.js");
@@ -25,8 +26,9 @@ const LATE_OVERRIDE =
   "a request has avoided lockPaths, because its method changed later; mount method-override before store.middleware";
 
 /**
- * One HTTP request and its response in store.middleware. It loads the session, and locks it on a locked path. It saves
- * the session before the response starts and again before it ends, and sets the cookies.
+ * One HTTP request and its response in store.middleware. It loads the session, with its lock on a locked path, or else
+ * with its turn for an action. It saves the session before the response starts and again before it ends, and sets the
+ * cookies.
  */
 class Exchange {
   #config;
@@ -60,13 +62,15 @@ class Exchange {
   async load(id) {
     const { stored } = this.#visit;
     stored.id = id;
+    this.#visit.action ??= Action.of(this.#req, id);
     if (!this.#upgraded && this.#config.locks(this.#req)) {
       await this.#lock();
       // The second click on a login button needs its CSRF token, which is all that a replaced ID can still read.
       if (stored.replaced) await stored.read();
     } else {
       this.#unlockedMethod = this.#req.method;
-      await stored.read();
+      await stored.read(this.#visit.action);
+      this.#visit.keepTurnUntilEnd(this.#req, this.#res);
     }
     if (!stored.exists) return null;
     this.#visit.adopt(stored);
@@ -124,6 +128,7 @@ class Exchange {
       if (visit.canSetCookie) this.#req.session?.touch();
       if (visit.settled && !this.#nextOperation(last) && !this.#needsRenewal()) {
         if (release) visit.unlock(this);
+        visit.returnTurn();
         return null;
       }
     } catch (error) {
@@ -142,6 +147,7 @@ class Exchange {
     let repeats = false;
     try {
       while (visit.pending) await visit.pending;
+      if (visit.action) visit.action.responding = true;
       if (!this.#destroys(last)) {
         visit.checkDeferred(this.#req.session);
         if (visit.hasFailed(this.#req.session)) {
@@ -169,6 +175,7 @@ class Exchange {
     } finally {
       visit.status = undefined;
       if (release || visit.failure) visit.unlock(this);
+      visit.returnTurn();
       if (visit.failure && !(visit.failure instanceof KlatchError)) await this.#endRegenerated();
     }
   }

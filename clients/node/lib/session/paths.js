@@ -9,6 +9,7 @@ const LOCK_PATH = /^(?:(?<method>\S+) )?(?<prefix>\/.*)$/;
 const NOT_A_PREFIX = /[*{<[(|\\]|\/:|[$\s]$|[?#]|[,; ]\/|\/\/|\/\.\.?(\/|$)/;
 const FIXED_LENGTH_PATTERN = /^[\w/:.~-]+$/; // a route pattern without wildcards and optional parts
 const MAX_ROUTE_LENGTH = 200;
+const PASSPORT = ["passport"];
 
 /**
  * Returns a function that reports whether a request must lock its session.
@@ -39,7 +40,7 @@ function asBrowserSendsIt(prefix) {
 }
 
 function parsePaths(option, entries, normalize) {
-  const usage = `${option} must be path prefixes without patterns, each with an optional method: ["/cart", "POST /"]`;
+  const usage = `${option} must be path prefixes without patterns, each with an optional method: ["/buy", "POST /pay"]`;
   checkOption(Array.isArray(entries), usage);
   return entries.map((entry) => {
     checkOption(typeof entry === "string" && LOCK_PATH.test(entry), usage);
@@ -55,7 +56,11 @@ function matches(entries, method, path) {
   return entries.some((entry) => covers(entry.method) && path.startsWith(entry.prefix));
 }
 
-/** Returns the request's framework, method and route, which a save sends so that the node can list its conflicts. */
+/**
+ * Returns the request's framework, method and route, which a save sends so that the node can list its conflicts. It
+ * also names Passport if the request has its methods. The node lets the last write of `messages` win only then, because
+ * another application may keep a chat under that name.
+ */
 function describeRequest(req) {
   if (!req?.url) return {};
   // If the save conflicts, the node suggests a lock path with the method that is reported here. If method-override has
@@ -63,7 +68,8 @@ function describeRequest(req) {
   // before store.middleware, whereas one for POST always works.
   const method = req.originalMethod === "POST" ? "POST" : req.method?.toUpperCase();
   const route = routeOf(req).slice(0, MAX_ROUTE_LENGTH);
-  return { framework: "express", method, route: route.startsWith("/") ? route : undefined };
+  const libraries = typeof req.logIn === "function" && typeof req.isAuthenticated === "function" ? PASSPORT : undefined;
+  return { framework: "express", method, route: route.startsWith("/") ? route : undefined, libraries };
 }
 
 /**
@@ -88,4 +94,4 @@ function pathOf(req) {
   return (req.baseUrl ?? "") + (req.path ?? req.url.split(/[?#]/)[0].replace(/^[^/]+:\/\/[^/]*/, ""));
 }
 
-module.exports = { describeRequest, lockMatcher };
+module.exports = { describeRequest, lockMatcher, pathOf };

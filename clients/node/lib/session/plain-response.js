@@ -74,7 +74,10 @@ class PlainResponse {
     if (last) visit.status = status;
     try {
       visit.continueAsGuest(this.#req, !started);
-      if (visit.settled && !visit.regenerated && !this.#mustSave()) return null;
+      if (visit.settled && !visit.regenerated && !this.#mustSave()) {
+        visit.returnTurn();
+        return null;
+      }
     } catch (error) {
       visit.failure = error; // for example, the session has a value that JSON.stringify rejects
     }
@@ -91,12 +94,14 @@ class PlainResponse {
   async #commit(status, last, started) {
     const visit = this.#visit;
     while (visit.pending) await visit.pending;
+    if (visit.action) visit.action.responding = true;
     visit.checkDeferred(this.#req.session);
     const wasTold = Boolean(visit.failure); // the route has got an error, and may be responding with its own page
     // A lost race fails a response that would report success, or that follows a login or an explicit save.
     const raceFails = (!started && status < 400) || visit.regenerated || Boolean(visit.deferred);
     const saved = await this.#saveChanges(status, last);
     await this.#endRegenerated();
+    visit.returnTurn();
 
     const { failure, stored } = visit;
     if (failure && !isLostRace(failure)) {

@@ -1,6 +1,7 @@
 "use strict";
 
 const { Socket } = require("node:net");
+const { HANG_UP, watchHangUps } = require("./hang-ups.js");
 
 // How long a request keeps its lock after its connection has closed. After a double click, the browser closes the first
 // request's connection, while that handler still runs. The second request waits 13 seconds for the lock. The time here
@@ -8,7 +9,8 @@ const { Socket } = require("node:net");
 const CLOSED_GRACE_MS = 30_000;
 
 /**
- * Calls `onEnd` when a request has ended, so that its lock can be released, even if it never calls `res.end`.
+ * Calls `onEnd` when a request has ended, so that its lock or turn ends too, even if it never calls `res.end`. The
+ * request may instead destroy its response or its socket, or fail after its headers.
  *
  * A disconnect of the browser does not end the request, because the handler may still be charging a card. It does end a
  * request whose handler is only piping a stream to the response. After a disconnect, a handler may also return without
@@ -22,6 +24,7 @@ function watchRequest(req, res, { isCaller, onEnd, onOverdue }) {
   // watch the response, because many requests share the socket.
   const socket = req.httpVersionMajor === 1 && req.socket instanceof Socket ? req.socket : undefined;
   const connection = socket ?? res;
+  const inExpress = Boolean(req.next);
   let closed = false;
   let source;
   let grace;
@@ -29,6 +32,7 @@ function watchRequest(req, res, { isCaller, onEnd, onOverdue }) {
   function end() {
     connection.off("close", onClose);
     connection.off("newListener", onNewListener);
+    connection.off(HANG_UP, onHangUp);
     clearTimeout(grace);
     onEnd();
   }
@@ -49,6 +53,16 @@ function watchRequest(req, res, { isCaller, onEnd, onOverdue }) {
     if (event === "data" && isCaller()) end();
   }
 
+  /**
+   * Ends the request if it is the one that destroys the socket. A visitor could otherwise shed his lock, by pipelining
+   * another request that fails. A route that fails in the callback of a connection pool has lost its asynchronous
+   * context. But Express unsets `req.next` once a request has passed all routes and error handlers.
+   */
+  function onHangUp() {
+    const hasFailed = inExpress && !req.next && res.headersSent;
+    if (hasFailed || isCaller()) end();
+  }
+
   const { destroy } = res;
   function endAndDestroy(...args) {
     end();
@@ -62,9 +76,13 @@ function watchRequest(req, res, { isCaller, onEnd, onOverdue }) {
   });
   res.on("newListener", (event) => closed && event === "drain" && end());
   connection.on("close", onClose);
+  if (socket) {
+    watchHangUps(socket);
+    socket.on(HANG_UP, onHangUp);
+  }
   if (req.headers.upgrade) connection.on("newListener", onNewListener);
   if (res.writableEnded)
-    end(); // an earlier middleware has timed out during the wait for the lock
+    end(); // an earlier middleware has timed out during the wait for the lock or turn
   else if ((socket ?? res.stream ?? res).destroyed) onClose();
 }
 

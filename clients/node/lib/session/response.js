@@ -1,7 +1,6 @@
 "use strict";
 
 const { STATUS_CODES } = require("node:http");
-const { finished } = require("node:stream");
 const { KlatchError } = require("../client/errors.js");
 const { guard } = require("./callbacks.js");
 
@@ -90,9 +89,6 @@ function holdResponse(res, prepare, onError) {
     handovers++;
     ended = false;
     ignoreSecondResponse(res, onError);
-    // If the response has started, Express's last error handler closes the socket. That looks like a disconnect of the
-    // browser, after which a request keeps the session's lock. This request has failed, so res.destroy releases it.
-    if (res.headersSent) finished(res, () => res.writableEnded || res.destroy());
     res.req.next(error);
   }
 

@@ -6,7 +6,9 @@ const { inspect } = require("node:util");
 const expressSession = require("express-session");
 const { Client, lendClient } = require("../client/client.js");
 const { KlatchError, checkOption } = require("../client/errors.js");
+const { Action } = require("./action.js");
 const { encodeApplication, forApplication } = require("./application.js");
+const { Arrivals, arrivals } = require("./arrivals.js");
 const { toAttributes } = require("./attributes.js");
 const { Block } = require("./block.js");
 const { guard } = require("./callbacks.js");
@@ -97,6 +99,8 @@ class Origin {
 class KlatchStore extends expressSession.Store {
   #client;
   #config;
+  #arrivals = new Arrivals();
+  #buildsMiddleware = false; // set while store.middleware calls express-session
   #ids;
   #users;
   #sockets;
@@ -106,6 +110,7 @@ class KlatchStore extends expressSession.Store {
   #connected = true; // an application can emit "disconnect" to serve its requests without sessions
   #origins = new HiddenProperty(); // the Origin of each session object
   #requests = new HiddenProperty(); // the WebRequest of each `req`
+  #earlyVisits = new HiddenProperty(); // the Visit of a `req` whose session plain express-session is loading
   #caller; // the WebRequest whose `req.sessionStore` is being called; set only until that call returns
   // The WebRequest of the running code, for calls that are made on the store itself, and not on `req.sessionStore`. It
   // can be wrong, because a callback from a connection pool can run in another request's context, or in none. So
@@ -134,6 +139,7 @@ class KlatchStore extends expressSession.Store {
     this.#ids = new Ids(this.#client);
     this.#config = { client, locks, hasLocks: lockPaths.length > 0, ttl, userOf: this.#users.userOf, warn };
     this.#config.onError = guard(onError, this.#logException);
+    this.#config.currentRequest = () => this.#currentRequest();
     this.on("connect", () => (this.#connected = true));
     this.on("disconnect", () => (this.#connected = false));
   }
@@ -142,10 +148,14 @@ class KlatchStore extends expressSession.Store {
     return this.#client;
   }
 
+  get [arrivals]() {
+    return this.#arrivals;
+  }
+
   middleware({ store = this, ...given } = {}) {
     const name = given.name || given.key || "connect.sid";
     const genid = given.genid ?? (() => this.#ids.next());
-    const stock = expressSession({ ...given, genid, store }); // also checks the options, and assigns `generate`
+    const stock = this.#newStockMiddleware({ ...given, genid, store });
     if (store !== this) {
       this.#namedOtherStore = true;
       this.#config.warn("the sessions are not in klatch, because the middleware's option store names another store");
@@ -153,7 +163,7 @@ class KlatchStore extends expressSession.Store {
     }
     const { resave = true, saveUninitialized = true } = given;
     const options = { ...given, name, resave, saveUninitialized };
-    const config = { ...this.#config, options, currentRequest: () => this.#currentRequest() };
+    const config = { ...this.#config, options };
     return (req, res, next) => {
       if (req.session || !this.#connected || !isInCookiePath(req, options.cookie)) return next();
       if (!options.secret && !req.secret) return next(new Error("secret option required for sessions"));
@@ -179,6 +189,16 @@ class KlatchStore extends expressSession.Store {
       if (isRealResponse) return this.#serve(config, request, cookies, next);
       this.#serveHandshake(stock, request, res, next);
     };
+  }
+
+  /** Returns express-session's own middleware. Building it also checks the options, and assigns `generate`. */
+  #newStockMiddleware(options) {
+    this.#buildsMiddleware = true;
+    try {
+      return expressSession(options);
+    } finally {
+      this.#buildsMiddleware = false;
+    }
   }
 
   /**
@@ -250,6 +270,7 @@ class KlatchStore extends expressSession.Store {
    * function, so that the store learns which request each new session belongs to.
    */
   set generate(generate) {
+    if (!this.#buildsMiddleware) this.#arrivals.start();
     this.#generate = (req) => {
       const { visit } = this.#attach(req);
       if (req.sessionID && req.sessionID === this.#replacedId) visit.stored.replaced = true;
@@ -397,13 +418,15 @@ class KlatchStore extends expressSession.Store {
 
   close() {
     this.#context.disable();
+    this.#arrivals.close();
     this.#sockets.close();
     this.#client.close();
   }
 
   async #get(id, request = {}, onReplaced) {
     const { req, res, visit = this.#directVisit(id) } = request;
-    const peek = () => visit.peek(id, unlessEnded(res));
+    const arrival = req ? undefined : this.#arrivals.take(id);
+    const peek = () => (arrival ? this.#loadInTurn(arrival, id) : visit.peek(id, unlessEnded(res)));
     // `request.turns`, the queue of the request's locked blocks, is set by the request's first call of withLock.
     // Without that queue, no block can be running, so read at once.
     let stored = request.turns ? undefined : await peek();
@@ -422,6 +445,16 @@ class KlatchStore extends expressSession.Store {
     const origin = new Origin(id, new Visit(this.#config, stored), stored);
     this.#origins.set(data, origin);
     return data;
+  }
+
+  /** Reads the session of a request under plain `session({ store })`, and takes its turn if it is an action. */
+  async #loadInTurn(req, id) {
+    const visit = this.#newPlainVisit(req);
+    this.#earlyVisits.set(req, visit);
+    const stored = visit.stored.fork(id);
+    await stored.peek(visit.action);
+    visit.keepTurnUntilEnd(req, req.res);
+    return stored;
   }
 
   async #save(origin, session) {
@@ -533,7 +566,8 @@ class KlatchStore extends expressSession.Store {
   #attach(req) {
     let request = this.#requests.get(req);
     if (!request) {
-      request = new WebRequest(req, req.res, this.#newVisit(req.sessionID));
+      request = new WebRequest(req, req.res, this.#earlyVisits.get(req) ?? this.#newPlainVisit(req));
+      this.#arrivals.forget();
       this.#requests.set(req, request);
       if (req.res?.headersSent === false) {
         request.plain = new PlainResponse(request, (error) => this.#config.onError(error, req));
@@ -608,6 +642,12 @@ class KlatchStore extends expressSession.Store {
   #directVisit(id) {
     const stored = this.#currentRequest()?.visit?.stored;
     return stored?.hasLock ? new Visit(this.#config, stored.fork(id)) : this.#newVisit(id);
+  }
+
+  #newPlainVisit(req) {
+    const visit = this.#newVisit(req.sessionID);
+    visit.action = Action.of(req, req.sessionID);
+    return visit;
   }
 
   #newVisit(id, version) {

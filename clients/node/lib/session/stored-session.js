@@ -50,6 +50,7 @@ class StoredSession {
   conflicted = false; // whether the last save was dropped or refused because of another request's changes
   lockError; // set once the lock is lost; all later saves from this snapshot fail with it
   replaced = false; // whether a concurrent login has replaced this ID, so that the browser has a newer cookie
+  action; // the request's Action, if it is a POST or the like
   // "missing" at first, "stored" once a read or write has succeeded, and "ended" once this request has ended the
   // session.
   #state = "missing";
@@ -126,15 +127,15 @@ class StoredSession {
     return cookie;
   }
 
-  /** Reads the session, if it exists, and resets its idle timeout. */
-  async read() {
-    const response = await this.#find("GET", "/v1/session");
+  /** Reads the session, if it exists, and resets its idle timeout. With an `action`, the read takes its turn. */
+  async read(action) {
+    const response = await this.#find("GET", "/v1/session", { action });
     if (response) this.#load(response.proof, response.body);
   }
 
   /** Reads the session like a stock store: the idle timeout keeps running, and a replaced ID has no session. */
-  async peek() {
-    const response = await this.#find("GET", "/v1/session?passive");
+  async peek(action) {
+    const response = await this.#find("GET", "/v1/session?passive", { action });
     if (response && !response.body.replaced) this.#load(response.proof, response.body);
     else if (response) this.replaced = true;
   }
@@ -229,7 +230,7 @@ class StoredSession {
     this.checkLock();
     const snapshot = { ...this.#snapshot, ...request, ...report, bookkeeping: BOOKKEEPING, dryRun: true };
     try {
-      const response = await this.#call("POST", "/v1/session/save", {
+      const response = await this.#callToWrite("POST", "/v1/session/save", {
         headers: writeHeaders(),
         body: { ...change, snapshot },
       });
@@ -269,7 +270,7 @@ class StoredSession {
 
   /** Ends the session and its lock. */
   async delete() {
-    if (this.id) await this.#call("DELETE", "/v1/session", { logout: true });
+    if (this.id) await this.#callToWrite("DELETE", "/v1/session", { logout: true });
     this.markEnded();
   }
 
@@ -290,7 +291,10 @@ class StoredSession {
   /** Makes a call, and returns null if there is no such session. */
   async #find(method, path, options) {
     try {
-      return await this.#call(method, path, options);
+      if (!options?.action || options.action.sessionId !== this.id) return await this.#call(method, path, options);
+      // A login can change this object's ID, but the turn must be returned under the ID for which it was taken.
+      const fixed = new StoredSession(this.#client, this.id, this.version);
+      return await options.action.load(fixed.#call.bind(fixed), path);
     } catch (error) {
       if (error.code !== "session-gone" && error.code !== "session-replaced") throw error;
       this.replaced = error.code === "session-replaced";
@@ -328,7 +332,7 @@ class StoredSession {
     if (idle) body.idle = `${Math.min(idle, MAX_IDLE_SECONDS)}s`;
     query.release = release && this.hasLock;
     const search = new URLSearchParams(Object.entries(query).filter(([, value]) => value)).toString();
-    const response = await this.#call("POST", search ? `${path}?${search}` : path, {
+    const response = await this.#callToWrite("POST", search ? `${path}?${search}` : path, {
       headers: writeHeaders(firstVisit),
       body,
       wait: this.#lockedOut ? 0 : undefined,
@@ -358,6 +362,11 @@ class StoredSession {
     const attributes = this.conflicted ? this.#snapshot.attributes : this.attributes;
     this.#snapshot = new Snapshot(snapshot.version, snapshot.saved, attributes);
     if (!this.conflicted) this.unsaved.clear();
+  }
+
+  #callToWrite(method, path, options) {
+    if (!this.action || this.action.sessionId !== this.id) return this.#call(method, path, options);
+    return this.action.write(this.#call.bind(this), method, path, options);
   }
 
   #call(method, path, options) {

@@ -5,6 +5,7 @@ const { changedNames, isEmpty, isModified, toAttributes, toWrites } = require(".
 const { observerOf } = require("./observer.js");
 const { describeRequest } = require("./paths.js");
 const { isDropped, isLostRace } = require("./races.js");
+const { watchRequest } = require("./request-end.js");
 const { Identity, Progress, ResponseState, Visitor } = require("./states.js");
 const { StoredSession, lifetimeOf } = require("./stored-session.js");
 
@@ -42,6 +43,7 @@ class Visit {
   // has moved on to another ID with `regenerate`. An ID is "changed" if a login has moved `req.session` itself to a
   // new one; see IdChange.
   #ids = new Map();
+  action; // the request's Action, if it is a POST or the like, and has a session cookie
   changedId; // the ID that the last IdChange has given the session, if any
 
   // Four independent states of the request. states.js explains their values and transitions.
@@ -183,12 +185,30 @@ class Visit {
   }
 
   /**
+   * Makes sure that the request returns its turn, if it has got one, even if its response never starts. A disconnect is
+   * not enough for that: after a double click, the first handler may still be charging the card.
+   */
+  keepTurnUntilEnd(req, res) {
+    if (!this.action?.hasTurn) return;
+    const onEnd = () => this.returnTurn();
+    watchRequest(req, res, { isCaller: () => this.#config.currentRequest()?.req === req, onEnd, onOverdue: onEnd });
+  }
+
+  /** Returns the request's turn, if it still has one after the queued operations. */
+  returnTurn() {
+    if (!this.action?.hasTurn) return;
+    if (this.pending) this.pending.then(() => this.returnTurn());
+    else this.action.returnTurn();
+  }
+
+  /**
    * Makes `stored`, the result of a later read such as a reload, the request's snapshot. Unsaved changes to the
    * previous snapshot are forgotten.
    */
   adopt(stored) {
     if (stored.id !== this.stored.id) this.stored.unlock();
     this.stored = stored;
+    stored.action = this.action;
     if (stored.user) this.#visitor = Visitor.USER;
     this.failure = undefined;
   }
