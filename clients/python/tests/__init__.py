@@ -37,7 +37,8 @@ def start_node(*flags, store="memory:"):
 
 
 SEQUENCES = int(os.environ.get("SEQUENCES") or 30)  # the size of the generated tests
-NODE = start_node()
+# Most tests overlap two requests by sending one from the other's view, where it would wait for its turn in vain.
+NODE = start_node("--session.turns=off")
 
 settings.configure(
     SECRET_KEY="only for tests",

@@ -4,6 +4,7 @@ import asyncio
 import copy
 import itertools
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
@@ -104,12 +105,13 @@ class BlockTests(SimpleTestCase):
             first.result()
 
         browser = Browser(n=0)
+        now = int(time.time())
         step = threading.Barrier(2)
         with ThreadPoolExecutor(1) as pool:
-            first = pool.submit(browser.copy().submit, put(seen=1), call("get", "n"), self.block(pause, increment))
+            first = pool.submit(browser.copy().submit, put(seen=now), call("get", "n"), self.block(pause, increment))
             step.wait(60)
-            browser.submit(put(seen=2), call("get", "n"), finish_first, self.block(increment))
-        self.assertEqual(browser.read(), {"n": 2, "seen": 1})
+            browser.submit(put(seen=now + 1), call("get", "n"), finish_first, self.block(increment))
+        self.assertEqual(browser.read(), {"n": 2, "seen": now})
 
     def test_kept_changes_include_deletions_overwrites_and_the_expiry(self):
         browser = Browser(n=0, old=1, seen=0)

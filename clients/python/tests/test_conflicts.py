@@ -4,6 +4,7 @@ import contextlib
 import itertools
 import pickle
 import secrets
+import time
 
 from asgiref.sync import async_to_sync
 from django.contrib import messages
@@ -144,10 +145,11 @@ class SeveralSavesTests(SimpleTestCase):
             self.assertEqual(browser.read(), {"list": [1]})
 
     def test_dropped_changes_go_with_the_next_save(self):
-        browser = Browser(a=1, b=1)
-        undo = browser.meanwhile(put(a=1, b=1))
-        browser.submit(get("a"), browser.meanwhile(put(a=2, b=2)), put(b=3), call("save"), undo)
-        self.assertEqual(browser.read(), {"a": 1, "b": 3})
+        now = int(time.time())  # only a save of stamps is dropped; any other change of an action gets 409
+        browser = Browser(a=1, b=now)
+        undo = browser.meanwhile(put(a=1, b=now))
+        browser.submit(get("a"), browser.meanwhile(put(a=2, b=now + 1)), put(b=now + 2), call("save"), undo)
+        self.assertEqual(browser.read(), {"a": 1, "b": now + 2})
 
     def test_refused_request_still_sends_its_new_key(self):
         def interfere(request):
@@ -264,7 +266,7 @@ class EncodingTests(SimpleTestCase):
         for serializer, value in itertools.product(SERIALIZERS, (None, False)):
             with self.subTest(serializer, value=value), self.settings(SESSION_SERIALIZER=serializer):
                 browser = Browser(token="old")
-                browser.submit(get("token"), browser.meanwhile(put(token=value)), put(token="refreshed"))
+                browser.submit(get("token"), browser.meanwhile(put(token=value)), put(token="refreshed"), want=409)
                 self.assertEqual(browser.read(), {"token": value})
 
     def test_overlapping_requests_sign_anew(self):

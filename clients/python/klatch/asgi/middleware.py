@@ -18,6 +18,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from ..client.errors import KlatchError
 from ..client.greenlets import run_cancelable
 from ..client.options import parse_paths
+from ..session.block import end_abandoned_blocks
 from ..session.sockets import WatchedSocket
 from ..web.codec import Codec
 from ..web.config import Config, UserSetting
@@ -141,6 +142,7 @@ class SessionMiddleware:
                 message = {**message, "headers": list(message.get("headers", ()))}
                 self._add_headers(session, MutableHeaders(raw=message["headers"]))
             started = True
+            session.is_streaming = message["type"] == "http.response.start" or message.get("more_body", False)
             await send(message)
 
         try:
@@ -164,7 +166,10 @@ class SessionMiddleware:
                 page = await self._error_page(session, scope, error)
                 await page(scope, receive, send)
         finally:
-            await session.aunlock()
+            try:
+                await end_abandoned_blocks(session.remote.locks)
+            finally:
+                await session.aunlock()
 
     async def _error_page(self, session: RequestSession, scope: Scope, error: KlatchError) -> Response:
         session.fail(error)
@@ -190,8 +195,11 @@ class SessionMiddleware:
 
 async def _open(session: RequestSession, method: str, path: str) -> None:
     if session.session_key:
+        session.begin_action(method, path, None)
         if not session.is_websocket and session.config.is_locked(method, path):
             await session.run(functools.partial(session.open, locked=True))
+        elif session.remote.locks.action:
+            await session.run(session.open)  # if a cancellation stopped this load, nobody would return its turn
         else:
             await run_cancelable(session.open)
 

@@ -93,6 +93,7 @@ class RequestSession(WebSession):
         self.cookie_expires = shared.max_age is not None
         self.remote.passive = self.is_websocket or (self.cookie_expires and not self._saves_always)
         self.route = path
+        self.is_streaming = False  # the response has started, but its body has not ended
         self._method = scope.get("method", "GET")
         self._max_age = shared.max_age or DEFAULT_MAX_AGE
 
@@ -105,6 +106,7 @@ class RequestSession(WebSession):
             raise
 
     async def aunlock(self) -> None:
+        self.remote.locks.end_turn()
         if self.remote.locks.are_held:
             await run_to_end(self.unlock)
 
@@ -119,6 +121,12 @@ class RequestBlock(WebBlock):
     """A locked block: `async with` on the event loop, or `with` in the thread of a `def` handler."""
 
     session: RequestSession
+    _is_in_stream = False
+
+    @property
+    def is_abandoned(self) -> bool:
+        # Each step of a synchronous generator runs in some thread of a pool, so no task shows that it has stopped.
+        return super().is_abandoned or (self._is_in_stream and self.session.is_streaming)
 
     def __enter__(self) -> None:
         try:
@@ -128,6 +136,7 @@ class RequestBlock(WebBlock):
         else:
             raise RuntimeError("Use `async with lock(request)` here, because `with` would block the event loop.")
         super().__enter__()
+        self._is_in_stream = self.session.is_streaming
 
     def begin(self) -> None:
         """Take the lock for a `def` handler, whose thread waits here."""

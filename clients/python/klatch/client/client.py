@@ -6,6 +6,7 @@ import time
 from collections.abc import Mapping
 from typing import Any
 
+from .advisory import AdvisoryCalls
 from .call import Call, Operation
 from .cluster import Cluster, Settings, logger
 from .connection import Response
@@ -31,6 +32,7 @@ class Client:
 
     def __init__(self, settings: Settings) -> None:
         self.cluster = Cluster(settings)
+        self.advisory = AdvisoryCalls(self.cluster, self._count_call)
         self.renewals = Renewals()
         self.watcher = Watcher(self)
         self._timeout = settings.timeout
@@ -125,6 +127,10 @@ class Client:
         nodes = [address.health() for address in self.cluster.addresses]
         available = self.cluster.available and not self.cluster.mismatch
         return {"available": available, "nodes": nodes, **self._counters}
+
+    def _count_call(self) -> None:
+        with self._lock:
+            self._counters["calls"] += 1
 
     def _record_success(self, write: bool) -> None:
         with self._lock:

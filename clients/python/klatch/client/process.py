@@ -42,12 +42,13 @@ class ProcessClients:
             client.cluster.close()
 
     def _settle(self) -> None:
-        """Wait briefly for the background threads' lookups, probes and dials, before the process forks or exits.
+        """Wait briefly for the background threads' lookups, probes, dials and calls, before a fork or the exit.
 
         Such a thread may hold an internal lock of libc or OpenSSL. A forked child inherits the lock but not the thread,
         so the lock would never be released there.
         """
         if client := self._by_pid.get(os.getpid()):
+            client.advisory.settle(SETTLE_TIMEOUT)
             client.cluster.settle(SETTLE_TIMEOUT)
 
     def _close(self) -> None:

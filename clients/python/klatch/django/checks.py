@@ -20,9 +20,7 @@ from .store import uses_klatch
 @checks.register()
 def check_middleware(**kwargs: Any) -> list[checks.CheckMessage]:
     """Report a project that lacks klatch's middleware, which takes the locks and responds to conflicts."""
-    if not uses_klatch():
-        return []
-    if any(_derives_from(path, SessionMiddleware) for path in settings.MIDDLEWARE):
+    if not uses_klatch() or has_middleware():
         return []
     cause = "because MIDDLEWARE lacks klatch.django.SessionMiddleware."
     hint = "Use it in place of Django's SessionMiddleware, also as the base class of your own session middleware."
@@ -66,6 +64,10 @@ def check_caches(**kwargs: Any) -> list[checks.CheckMessage]:
         hint = "Set SESSION_ENGINE to 'klatch.django', or SESSION_CACHE_ALIAS to another cache."
         messages.append(checks.Warning(text, hint, id="klatch.W004"))
     return messages
+
+
+def has_middleware() -> bool:
+    return any(_derives_from(path, SessionMiddleware) for path in settings.MIDDLEWARE)
 
 
 def _derives_from(path: str, base: type) -> bool:

@@ -26,6 +26,7 @@ from ..session.locks import REQUEST
 from .conf import get_application, get_client, get_options
 from .request import current_request, is_on_locked_path, locks_of, origin_of
 from .store import SessionStore, UnlockedBlock, check_django
+from .streams import watched_stream
 
 # Seconds for which a view on a locked path may go on, and keep the lock, after its browser has disconnected. A double
 # click disconnects the first request, and the second then waits up to 13 seconds for the lock. This time is longer than
@@ -38,7 +39,7 @@ logger = logging.getLogger("klatch")
 
 
 def _scoped(call: Callable[..., Any]) -> Callable[..., Any]:
-    """Wrap a middleware's __call__, so that the request's lock is released however that call ends."""
+    """Wrap a middleware's __call__, so that the request's lock and turn end however that call ends."""
     is_async = inspect.iscoroutinefunction(call)
 
     @functools.wraps(call)
@@ -61,6 +62,7 @@ def _scoped(call: Callable[..., Any]) -> Callable[..., Any]:
             raise
         finally:
             current_request.reset(token)
+            locks_of(request).end_turn()
             self._unlock(request)
 
     async def ahandle(self: "SessionMiddleware", request: HttpRequest) -> HttpResponseBase:
@@ -77,6 +79,7 @@ def _scoped(call: Callable[..., Any]) -> Callable[..., Any]:
             return await sync_to_async(_error_page)(request, error)
         finally:
             current_request.reset(token)
+            locks_of(request).end_turn()
             # `locked` was computed before the middleware ran. A subclass of the middleware may since have changed the
             # request's path or method, and taken the session's lock for the new one. So check again.
             if locked or is_on_locked_path(request):
@@ -184,6 +187,8 @@ class SessionMiddleware(middleware.SessionMiddleware):
         if response.streaming:
             session.streaming = True
             session.origin = origin_of(request)
+            if response.is_async and session.session_key:
+                response.streaming_content = watched_stream(response.streaming_content, session.remote.locks)
         _adjust_cookies(request, response, session)
         return response
 

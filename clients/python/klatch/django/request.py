@@ -14,6 +14,7 @@ from ..client.paths import Paths
 from ..session.base import MAX_ROUTE_LENGTH
 from ..session.block import enclosing_blocks
 from ..session.locks import Locks
+from .actions import action_of, bare_action
 from .conf import get_options
 
 _ANCHORS = re.compile(r"^(\^|\\A)|(/\?)?(\$|\\[Zz])$")  # a pattern's ^ and $, and a /? before the $
@@ -26,7 +27,7 @@ current_request: ContextVar[HttpRequest | None] = ContextVar("klatch_request", d
 
 def locks_of(request: HttpRequest) -> Locks:
     if not hasattr(request, "_klatch_locks"):
-        request._klatch_locks = Locks()
+        request._klatch_locks = Locks(action_of(request))
     return request._klatch_locks
 
 
@@ -44,7 +45,7 @@ def current_locks() -> Locks:
     blocks = enclosing_blocks()
     if blocks and not blocks[-1].locks.are_inherited:
         return blocks[-1].locks
-    return Locks()
+    return Locks(bare_action.get())
 
 
 def is_on_locked_path(request: HttpRequest) -> bool:

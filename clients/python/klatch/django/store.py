@@ -5,6 +5,7 @@ import contextlib
 import copy
 import logging
 from collections.abc import AsyncIterator, Callable
+from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
 from importlib import import_module
 from typing import Any
@@ -97,7 +98,20 @@ class SessionStore(BaseSession, SessionBase):
             # discard the other task's changes.
             if self._is_loaded and not was_loaded:
                 return self._session_cache
-            return await super().aload()
+            remote = self.remote
+            remote.defers_wait = True
+            try:
+                data = await super().aload()
+            finally:
+                remote.defers_wait = False
+            if not remote.is_busy:
+                return data
+            # Wait for the turn in a new thread. sync_to_async's own may be shared with the request that has the turn.
+            executor = ThreadPoolExecutor(1, "klatch-turn")
+            try:
+                return await sync_to_async(self.load, thread_sensitive=False, executor=executor)()
+            finally:
+                executor.shutdown(wait=False)
 
     def lock(self) -> Block:
         """Return a context manager, for `with` or `async with`, that holds the session's lock across all servers.

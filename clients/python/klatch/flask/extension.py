@@ -105,7 +105,7 @@ class SessionInterface(sessions.SessionInterface):
 
 
 class _Unlocking:
-    """WSGI middleware that releases a locked path's lock, however the request ends.
+    """WSGI middleware that releases a locked path's lock and the turn, however the request ends.
 
     Releasing the lock in a Flask teardown function could be too early: Flask also runs teardown functions when a thread
     that uses copy_current_request_context ends, while the view may still be running.
@@ -158,7 +158,7 @@ def codec_of(app: Flask) -> Codec:
 
 
 def _start_request(app: Flask, **_: Any) -> None:
-    """Take the lock if the path is locked. Flask sends this signal before it runs any before_request function."""
+    """Begin an action, and take a locked path's lock. Flask sends this signal before any before_request function."""
     if not isinstance(app.session_interface, SessionInterface):
         raise RuntimeError(
             f"{type(app.session_interface).__name__} has replaced klatch's session interface. "
@@ -172,6 +172,7 @@ def _start_request(app: Flask, **_: Any) -> None:
     # A WebSocket takes no lock. So recognize one by its route, and not by the Upgrade header, which any visitor could
     # send to avoid the lock.
     state.is_websocket = bool(request.url_rule and request.url_rule.websocket)
+    state.begin_action(request.method, request.path, request.environ)
     if not state.is_websocket and state.config.is_locked(request.method, request.path):
         state.open(locked=True)
 

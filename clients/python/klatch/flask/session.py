@@ -74,6 +74,7 @@ class RequestSession(WebSession):
     def finish(self, response: Response) -> None:
         """Save or renew the session, before the response is sent."""
         if not self._is_loaded and not self.error and not self.is_websocket:
+            self.remote.locks.forgo_turn()  # the view has run, so waiting would protect nothing
             self._load_to_extend()
         if step := self.last_step(response.status_code):
             step()

@@ -28,6 +28,12 @@ class Block(abc.ABC):
 
     def __init__(self, locks: Locks) -> None:
         self.locks = locks
+        self._task: asyncio.Task[object] | None = None  # the one that has entered with `async with`
+
+    @property
+    def is_abandoned(self) -> bool:
+        """Whether the code inside the block will not go on, given that the current task has ended the request."""
+        return self._task is not None and (self._task.done() or self._task is asyncio.current_task())
 
     @abc.abstractmethod
     def begin(self) -> None:
@@ -63,6 +69,7 @@ class Block(abc.ABC):
 
     async def __aenter__(self) -> None:
         await self.locks.turns.atake(self, enclosing_blocks())
+        self._task = asyncio.current_task()
         try:
             await self.abegin()
             _entered.set((*enclosing_blocks(), self))
@@ -80,6 +87,8 @@ class Block(abc.ABC):
             await self.run(self._finish)
 
     def _finish(self) -> None:
+        if self not in self.locks.turns:  # end_abandoned_blocks has ended it
+            return
         try:
             self.save()
         finally:
@@ -114,6 +123,17 @@ def enclosing_blocks() -> tuple[Block, ...]:
     A task that was started inside a block may outlive that block, so blocks that have ended are left out.
     """
     return tuple(block for block in _entered.get() if block in block.locks.turns)
+
+
+async def end_abandoned_blocks(locks: Locks) -> None:
+    """Save and unlock the blocks in which a request's stream has been left suspended.
+
+    If the browser disconnects, nothing closes the generator of a streamed body. A block around its `yield` would keep
+    the lock until the garbage collector runs. Blocks in tasks that outlive the request go on.
+    """
+    for block in reversed(locks.turns.owners):
+        if isinstance(block, Block) and block.is_abandoned:
+            await block.__aexit__(GeneratorExit, GeneratorExit(), None)
 
 
 async def uninterrupted(work: Awaitable[T], grace: float | None = None) -> T:

@@ -8,6 +8,7 @@ import time
 from typing import Any
 
 from ..client import Client, KlatchError
+from .action import Action
 from .turns import Turns
 
 LOCK_TTL = "5s"
@@ -92,13 +93,14 @@ class Lock:
 
 
 class Locks:
-    """The locks that one request holds.
+    """The locks that one request holds, and its action, which may hold the session's turn.
 
     A Django view may open a second SessionStore for its own session. Both share this object, or the second would wait
     for the lock that the first holds.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, action: Action | None = None) -> None:
+        self.action = action
         self.turns = Turns()  # lets the request's locked blocks run one at a time
         self._held: dict[str, Lock] = {}  # by secret
         self._mutex = threading.Lock()
@@ -148,6 +150,8 @@ class Locks:
 
     def release(self, holder: object) -> None:
         """Record that holder, a locked block or REQUEST, has ended. Release each lock that only holder needed."""
+        if holder is REQUEST:
+            self.end_turn()
         for lock in list(self._held.values()):
             with self._mutex:
                 if not lock.is_held_only_by(holder):
@@ -155,6 +159,16 @@ class Locks:
                     continue
                 self.forget(lock.secret)
             lock.release()
+
+    def end_turn(self) -> None:
+        """Return the session's turn, if the request holds it. This does not block."""
+        if self.action:
+            self.action.end()
+
+    def forgo_turn(self) -> None:
+        """Let no later load ask for the turn. A turn that the request already holds stays as it is."""
+        if self.action:
+            self.action.may_ask = False
 
     def forget(self, secret: str) -> None:
         """Stop tracking and renewing a lock, without calling a node, as when a save or a logout has released it."""

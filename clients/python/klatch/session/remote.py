@@ -1,6 +1,7 @@
 """The calls that one request makes for its session."""
 
 import base64
+import contextlib
 import hashlib
 import json
 import logging
@@ -11,6 +12,7 @@ from collections.abc import Callable
 from typing import Any
 
 from ..client import LOCK_WAIT, Client, KlatchError, Response, SessionGone
+from .action import BUSY, Action
 from .locks import LOCK_TTL, REQUEST, Lock, Locks
 
 # Seconds for which a request can count on the nodes to remember that a logout was its own. They remember for a minute.
@@ -44,6 +46,7 @@ class RemoteSession:
     passive = True  # if True, only a save resets the session's idle timeout, and a read or a lock does not
     optional = False  # if True, a read or a lock tries each address only once
     lock_wait = LOCK_WAIT  # seconds for which a call waits if another request holds the session's lock
+    defers_wait = False  # if True, a read that finds the turn busy returns at once, and the next read waits
 
     def __init__(
         self, get_client: Callable[[], Client], application: str, key: str | None, locks: Locks | None = None
@@ -68,6 +71,7 @@ class RemoteSession:
         self.is_late = False
         self.issued = False  # this request has created the session, or has rotated its key
         self.revoked = False  # this request has ended all sessions of the user
+        self.is_busy = False  # state is from a load that has found the turn busy, and has not been repeated yet
         self._secret: str | None = None
         self._hidden = False
         self._prefetched = False  # state was fetched under the lock, so the next read needs no call
@@ -107,9 +111,12 @@ class RemoteSession:
         if self._hidden or (self._prefetched and self.is_latest):
             self._prefetched = False
             return
+        if self.is_busy:
+            self._wait_for_turn()
+            return
         had_session = bool(self.state) and not self.is_late
         try:
-            response = self._call("GET /v1/session" + self._query)
+            response = self._load()
         except SessionGone as error:
             self.state = {}
             self.replaced = error.replaced
@@ -117,7 +124,10 @@ class RemoteSession:
             state = response.fields()
             self._verify(state)
             self._accept(state, response)
+            self.is_busy = response.turn == BUSY
         self.is_late = self.replaced and not had_session
+        if self.is_busy and not self.defers_wait:
+            self._wait_for_turn()
 
     def lock(self, holder: object) -> None:
         """Take the session's lock for holder, a locked block or REQUEST. The next read() gives the latest state.
@@ -125,6 +135,7 @@ class RemoteSession:
         If the session has ended, or its key has been rotated, there is nothing to lock. In that case, raise KlatchError
         if the request has already read the session. If it has not, let it go on without a session.
         """
+        self.locks.forgo_turn()
         if self.locks.join(self.secret, holder):
             return
         try:
@@ -180,7 +191,7 @@ class RemoteSession:
         if change.get("user"):
             change = change | {"keepSecret": True}
         query = "?" + "&".join(flags) if flags else ""
-        response = self._write("POST /v1/session/save" + query, change)
+        response = self._write("POST /v1/session/save" + query, change, is_last=ending is REQUEST)
         self._accept(json.loads(response.body), response)
         if "release" in flags:
             self.locks.forget(self.secret)
@@ -254,7 +265,10 @@ class RemoteSession:
         Return the session's last version. That is an empty string if the session had already ended, or if another
         request had rotated or locked it.
         """
-        response = self._call("DELETE /v1/session", logout=True)
+        action = self._action()
+        response = self._call("DELETE /v1/session", logout=True, more=action and action.headers())
+        if action:
+            action.keep_ticket(response)
         self.record_deletion()
         return response.last_version
 
@@ -278,23 +292,62 @@ class RemoteSession:
     def _query(self) -> str:
         return "?passive" if self.passive else ""
 
+    def _action(self) -> Action | None:
+        """Return the request's action, if this is its session."""
+        action = self.locks.action
+        return action if action and action.is_for(self.key, self.secret) else None
+
+    def _load(self) -> Response:
+        """Fetch the session. An action's first load also asks for the turn."""
+        route = "GET /v1/session" + self._query
+        action = self._action()
+        if not action or not action.may_ask or self.state is not None:
+            return self._call(route)
+        response = self._call(route, more=action.ask(self.get_client(), self.application))
+        action.keep_ticket(response)
+        return response
+
+    def _wait_for_turn(self) -> None:
+        """Repeat the load when the turn is free. After any failure, self.state stays that of the first load."""
+        self.is_busy = False
+        if response := self.locks.action.wait(self.get_client(), "GET /v1/session" + self._query, self._headers()):
+            state = response.fields()
+            with contextlib.suppress(KlatchError):
+                self._verify(state)
+                self._accept(state, response)
+
     def _issue(self, route: str, key: str, change: dict[str, Any], with_key: bool, first_visit: bool = False) -> None:
         response = self._write(route, change | {"secret": secret_of(key, self.site)}, with_key, first_visit)
         self._reset(key)
         self.issued = True
         self._accept(json.loads(response.body), response)
 
-    def _write(self, route: str, change: dict[str, Any], with_key: bool = True, first_visit: bool = False) -> Response:
+    def _write(
+        self,
+        route: str,
+        change: dict[str, Any],
+        with_key: bool = True,
+        first_visit: bool = False,
+        is_last: bool = False,
+    ) -> Response:
         headers = self._headers() if with_key else {"Klatch-Application": self.application, "Klatch-Proof": self.proof}
         prefer = "return=minimal, first-visit" if first_visit else "return=minimal"
         headers |= {"Idempotency-Key": secrets.token_hex(16), "Prefer": prefer}
         logout = change.get("user") == "" or "logoutOthers" in change
         secret = headers.get("Klatch-Session") or change["secret"]
-        return self.get_client().call(route, secret, headers, change, wait=self.lock_wait, logout=logout)
+        action = None if route == "POST /v1/sessions" else self._action()  # a creation leaves the turn as it is
+        if action:
+            headers |= action.headers(is_last)
+        response = self.get_client().call(route, secret, headers, change, wait=self.lock_wait, logout=logout)
+        if action:
+            action.keep_ticket(response)
+        return response
 
-    def _call(self, route: str, body: object = None, logout: bool = False) -> Response:
+    def _call(
+        self, route: str, body: object = None, logout: bool = False, more: dict[str, str | None] | None = None
+    ) -> Response:
         options = {"wait": self.lock_wait, "logout": logout, "optional": self.optional}
-        return self.get_client().call(route, self.secret, self._headers(), body, **options)
+        return self.get_client().call(route, self.secret, self._headers() | (more or {}), body, **options)
 
     def _headers(self) -> dict[str, str | None]:
         lock = self.locks.get(self.secret)
@@ -327,6 +380,7 @@ class RemoteSession:
         self.version = state["version"]
         self.replaced = state.get("replaced", False)
         self.proof = response.proof or self.proof
+        self.is_busy = False
         self._prefetched = False
         if lock := self.locks.get(self.secret):
             self._share_with(lock)

@@ -31,6 +31,11 @@ class Turns:
     def __contains__(self, owner: object) -> bool:
         return owner in self._owners
 
+    @property
+    def owners(self) -> list[object]:
+        """The current owners, the outermost first."""
+        return list(self._owners)
+
     def take(self, owner: object, enclosing: Collection[object] = ()) -> None:
         """Take the mutex for owner. Wait while any other owner holds it, except the blocks in enclosing.
 

@@ -8,8 +8,10 @@ import time
 from collections.abc import Callable, Mapping
 from http import HTTPStatus
 from typing import Any
+from wsgiref.types import WSGIEnvironment
 
 from ..client.errors import KlatchError
+from ..session.action import ACTION_METHODS, Action
 from ..session.base import MAX_ROUTE_LENGTH, BaseSession, LockedBlock
 from ..session.locks import REQUEST
 from ..session.observed import Accesses, ObservedDict, unobserved, used_objects
@@ -93,6 +95,11 @@ class WebSession(BaseSession):
     @property
     def user_name(self) -> str:
         return self.config.user_of(unobserved(self.data))
+
+    def begin_action(self, method: str, path: str, environ: WSGIEnvironment | None) -> None:
+        """Let the first load take the session's turn, if the request is an action. unlock() returns the turn."""
+        if method in ACTION_METHODS and self.session_key:
+            self.remote.locks.action = Action(method, path, [self.session_key], environ)
 
     def open(self, locked: bool = False) -> None:
         """Load the latest data. With locked, first take the lock for the rest of the request."""
