@@ -9,7 +9,6 @@ from django.core.exceptions import ImproperlyConfigured
 SESSION_ENGINE = "klatch.django"
 KLATCH = {
     "APPLICATION": "shop",
-    "LOCK_PATHS": ["/cart"],  # a session's requests below /cart take turns, so that two tabs cannot lose an item
     "USER": lambda session: session.get("user"),  # not needed with django.contrib.auth
 }
 CACHES = {"default": {"BACKEND": "klatch.django.KlatchCache", "LOCATION": "shop"}}

@@ -69,12 +69,12 @@ class FloodTests(unittest.TestCase):
             f"HTTP/1.1 200 OK\r\nKlatch-Turn: busy\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode()
         )
 
-    def start(self, *flags):
+    def start(self, *flags, setting=""):
         directory = self.enterContext(tempfile.TemporaryDirectory())
         Path(directory, "shop.py").write_text(APPLICATION)
         # Gunicorn calls when_ready before it starts any worker, so each worker reports by itself.
         Path(directory, "gunicorn.conf.py").write_text(
-            "control_socket_disable = True\npost_worker_init = lambda worker: print(flush=True)\n"
+            f"control_socket_disable = True\npost_worker_init = lambda worker: print(flush=True)\n{setting}\n"
         )
         listener = self.enterContext(socket.create_server(("127.0.0.1", 0)))
         self.url = f"http://127.0.0.1:{listener.getsockname()[1]}"
@@ -138,6 +138,11 @@ class FloodTests(unittest.TestCase):
         self.await_workers(1)
         self.check_flood()
         self.check_waiters_finish()
+
+    def test_threads_are_found_in_the_configuration_file(self):
+        self.start(setting="threads = 4  # for each worker")
+        self.await_workers(1)
+        self.check_flood()
 
 
 class PlacesTests(unittest.TestCase):

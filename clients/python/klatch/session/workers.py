@@ -6,6 +6,7 @@ waited for their turns, nobody else would be served.
 
 import asyncio
 import contextlib
+import functools
 import os
 import re
 import socket
@@ -21,6 +22,8 @@ from ..client.waiting import current_waiter
 # The development servers of Flask and Django, which start a thread for each request.
 _UNLIMITED_SERVERS = ("Werkzeug/", "WSGIServer/")
 _THREADS_OPTION = re.compile(r"--threads[= ]+(\d+)")
+_CONFIG_OPTION = re.compile(r"(?:^| )(?:-c|--config)[= ]+(\S+)")
+_THREADS_SETTING = re.compile(rb"^threads *= *(\d+)\s*(?:#|$)", re.MULTILINE)
 
 _places: dict[tuple[int, int], object] = {}  # the places that this process's threads have taken, by its ID and a number
 
@@ -69,13 +72,25 @@ def _pool_of(environ: WSGIEnvironment) -> tuple[int, int]:
 
 
 def _count_threads(environ: WSGIEnvironment) -> int:
-    if environ.get("SERVER_SOFTWARE", "").startswith("gunicorn/"):
-        options = " ".join([os.environ.get("GUNICORN_CMD_ARGS", ""), *sys.argv])
-        if counts := _THREADS_OPTION.findall(options):
-            return int(counts[-1])
+    if environ.get("SERVER_SOFTWARE", "").startswith("gunicorn/") and (count := _gunicorn_threads()):
+        return count
     # A pool numbers its threads, as in waitress-3. It may not have started them all yet.
     pool = threading.current_thread().name.rstrip(string.digits)
     return sum(thread.name.rstrip(string.digits) == pool for thread in threading.enumerate())
+
+
+@functools.cache
+def _gunicorn_threads() -> int:
+    """Return Gunicorn's setting `threads`, which it does not pass to applications, or 0 if that is no plain number."""
+    options = " ".join([os.environ.get("GUNICORN_CMD_ARGS", ""), *sys.argv])
+    if counts := _THREADS_OPTION.findall(options):
+        return int(counts[-1])
+    files = _CONFIG_OPTION.findall(options) or ["gunicorn.conf.py"]
+    try:
+        counts = _THREADS_SETTING.findall(Path(files[-1]).read_bytes())
+    except OSError:
+        return 0
+    return int(counts[-1]) if counts else 0
 
 
 def _count_children(pid: int) -> int:
