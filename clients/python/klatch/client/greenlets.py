@@ -9,7 +9,6 @@ Only the extra "asgi" installs this module's dependencies, so code that also ser
 
 import asyncio
 import contextlib
-import contextvars
 import selectors
 import socket
 import threading
@@ -105,7 +104,8 @@ class _Runner(Generic[T]):
         self._loop = asyncio.get_running_loop()
         self._greenlet = _spare.take()
         self._has_ended = False
-        self._greenlet.gr_context = contextvars.copy_context()
+        # A copy would hide what an async load sets in the task, such as the dependencies from which tags are made.
+        self._greenlet.gr_context = getcurrent().gr_context
         self._meter = LagMeter.of(self._loop)
         self._lag_before = self._meter.total()
 

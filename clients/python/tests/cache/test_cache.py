@@ -544,6 +544,19 @@ class AsyncTests(Base, IsolatedAsyncioTestCase):
 
         self.assertEqual((await a.cache.aget("k", load), variable.get()), ("sync+async", "k"))
 
+    async def test_tags_see_the_context_variables_that_the_load_has_set(self):
+        dependencies = contextvars.ContextVar("dependencies", default=())
+        a, _ = self.two(tags=lambda *_: dependencies.get())
+        prices = iter(range(10))
+
+        async def load(_):
+            dependencies.set(["price"])
+            return next(prices)
+
+        self.assertEqual(await a.cache.aget("k", load), 0)
+        await a.cache.ainvalidate_tag("price")
+        self.assertEqual(await a.cache.aget("k", load), 1)
+
     async def test_error_of_a_load_keeps_its_traceback(self):
         a, _ = self.two()
         try:
