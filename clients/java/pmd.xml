@@ -221,6 +221,41 @@
   <exclude-pattern>.*/test/java/klatch/tomcat/UserPropertyTest.java</exclude-pattern>
   <exclude-pattern>.*/test/java/klatch/tomcat/UserSessionsTest.java</exclude-pattern>
   <exclude-pattern>.*/test/java/klatch/tomcat/UsersTest.java</exclude-pattern>
+  <exclude-pattern>.*/examples/tomcat/src/main/java/shop/Cart.java</exclude-pattern>
+  <exclude-pattern>.*/examples/tomcat/src/main/java/shop/CartServlet.java</exclude-pattern>
+  <exclude-pattern>.*/examples/tomcat/src/main/java/shop/DrainFilter.java</exclude-pattern>
+  <exclude-pattern>.*/examples/tomcat/src/main/java/shop/HomeServlet.java</exclude-pattern>
+  <exclude-pattern>.*/examples/tomcat/src/main/java/shop/LoginServlet.java</exclude-pattern>
+  <exclude-pattern>.*/examples/tomcat/src/main/java/shop/LogoutServlet.java</exclude-pattern>
+  <exclude-pattern>.*/examples/tomcat/src/main/java/shop/Product.java</exclude-pattern>
+  <exclude-pattern>.*/examples/tomcat/src/main/java/shop/ShopFilter.java</exclude-pattern>
+  <exclude-pattern>.*/test/applications/frameworks/login/LoginServlet.java</exclude-pattern>
+  <exclude-pattern>.*/test/applications/frameworks/mojarra/Orders.java</exclude-pattern>
+  <exclude-pattern>.*/test/applications/frameworks/mojarra/Tab.java</exclude-pattern>
+  <exclude-pattern>.*/test/applications/frameworks/shiro/TabServlet.java</exclude-pattern>
+  <exclude-pattern>.*/test/applications/frameworks/struts/Pay.java</exclude-pattern>
+  <exclude-pattern>.*/test/applications/frameworks/vaadin/TabServlet.java</exclude-pattern>
+  <exclude-pattern>.*/test/applications/frameworks/war/Tabs.java</exclude-pattern>
+  <exclude-pattern>.*/test/applications/frameworks/webflow/Bank.java</exclude-pattern>
+  <exclude-pattern>.*/test/applications/spring-session/caches/Commands.java</exclude-pattern>
+  <exclude-pattern>.*/test/applications/spring-session/caches/MvcCaches.java</exclude-pattern>
+  <exclude-pattern>.*/test/applications/spring-session/caches/Pages.java</exclude-pattern>
+  <exclude-pattern>.*/test/applications/spring-session/caches/WebFluxCaches.java</exclude-pattern>
+  <exclude-pattern>.*/test/applications/spring-session/reactive/Gateway.java</exclude-pattern>
+  <exclude-pattern>.*/test/applications/spring-session/reactive/ReactiveSecurity.java</exclude-pattern>
+  <exclude-pattern>.*/test/applications/spring-session/reactive/WebFluxApplication.java</exclude-pattern>
+  <exclude-pattern>.*/test/applications/spring-session/reactive/WebSessionRequest.java</exclude-pattern>
+  <exclude-pattern>.*/test/applications/spring/BootApplication.java</exclude-pattern>
+  <exclude-pattern>.*/test/applications/spring/Cart.java</exclude-pattern>
+  <exclude-pattern>.*/test/applications/spring/Idioms.java</exclude-pattern>
+  <exclude-pattern>.*/test/applications/spring/OAuth.java</exclude-pattern>
+  <exclude-pattern>.*/test/applications/spring/Provider.java</exclude-pattern>
+  <exclude-pattern>.*/test/applications/tomcat/ApplicationServlet.java</exclude-pattern>
+  <exclude-pattern>.*/test/applications/tomcat/Exchange.java</exclude-pattern>
+  <exclude-pattern>.*/test/applications/tomcat/Remote.java</exclude-pattern>
+  <exclude-pattern>.*/test/bench/testdata/tomcat/Page.java</exclude-pattern>
+  <exclude-pattern>.*/test/bench/testdata/tomcat/SpringSession.java</exclude-pattern>
+  <exclude-pattern>.*/test/redis/apps/scenarios/Scenarios.java</exclude-pattern>
 
   <rule ref="rulesets/java/quickstart.xml">
     <!-- It reports each variable that holds a client or a server, even if another object owns that. -->

@@ -391,6 +391,11 @@
                 <ruleset>${project.basedir}/pmd.xml</ruleset>
               </rulesets>
               <includeTests>true</includeTests>
+              <testSourceRoots>
+                <root>${project.build.testSourceDirectory}</root>
+                <root>${project.basedir}/../../test</root>
+                <root>${project.basedir}/../../examples</root>
+              </testSourceRoots>
               <targetJdk>${maven.compiler.testRelease}</targetJdk>
               <skipPmdError>false</skipPmdError>
               <printFailingErrors>true</printFailingErrors>
