@@ -20,12 +20,12 @@ var defaultIndependent = map[string][]string{
 	"lastActivity":  nil, // many hand-made middlewares
 	"last_activity": nil,
 
-	"_messages":                       {"django"},
-	"_session_security":               {"django"}, // django-session-security
-	"_session_init_timestamp_":        {"django"}, // django-session-timeout
-	"django_auto_logout_last_request": {"django"}, // django-auto-logout
-	"oidc_login_next":                 {"django"}, // mozilla-django-oidc
-	"CASNEXT":                         {"django"}, // django-cas-ng
+	"_messages":                       {"django", "asgi"}, // also the usual recipe for FastAPI
+	"_session_security":               {"django"},         // django-session-security
+	"_session_init_timestamp_":        {"django"},         // django-session-timeout
+	"django_auto_logout_last_request": {"django"},         // django-auto-logout
+	"oidc_login_next":                 {"django"},         // mozilla-django-oidc
+	"CASNEXT":                         {"django"},         // django-cas-ng
 
 	"fs_oauth_next": {"flask"}, // Flask-Security
 	"_flashes":      {"flask"},
