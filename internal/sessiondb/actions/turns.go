@@ -131,8 +131,9 @@ type Change struct {
 // saves explicitly often goes on with something slow, for which the next action need not wait.
 func (t *Turns) Changed(a *Action, c Change) {
 	known := t.routes.update(a, func(h *habits) { h.addChange(c.Attributes, c.Again) })
+	a.saved = c.Version
 	if c.Last || !known.maySaveAgain() {
-		t.end(a, c.Version)
+		t.Return(a)
 	} else {
 		t.tell(a, notice{Version: c.Version})
 	}
@@ -145,12 +146,10 @@ func (t *Turns) Lost(a *Action) {
 }
 
 // Return ends an action's turn, if it holds one. It does not wait for the owner.
-func (t *Turns) Return(a *Action) { t.end(a, 0) }
-
-func (t *Turns) end(a *Action, saved proto.Version) {
+func (t *Turns) Return(a *Action) {
 	if a.Owner != "" {
 		known := t.routes.update(a, (*habits).addRequest)
-		t.tell(a, notice{Version: saved, Ends: true, MostlyChanges: known.mostlyChanges()})
+		t.tell(a, notice{Version: a.saved, Ends: true, MostlyChanges: known.mostlyChanges()})
 	}
 }
 
