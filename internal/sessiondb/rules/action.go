@@ -29,7 +29,7 @@ func (r Rules) noteActionChange(req *Proposal, e edit, next *proto.Session, befo
 		return RealChange{}
 	}
 	snapshot, _ := req.snapshot()
-	stamps := stamps{r.Now, snapshot.Stamps}
+	stamps := stamps{r.Now, snapshot.Stamps, snapshot.Reads.ToJSON}
 	real := RealChange{Again: snapshot.Saved != 0}
 	for name, made := range e.changes {
 		if snapshot.exempts(name, r.Settings) || !stamps.differReally(name, before, next.Attributes) {

@@ -4,9 +4,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"math"
 	"reflect"
 	"slices"
+	"time"
+	"unicode/utf8"
 
+	"klatch/internal/sessiondb/races"
 	"klatch/proto"
 )
 
@@ -19,6 +23,9 @@ type DecodedSave struct {
 	Own      map[string]any // what it wants to save
 	Latest   map[string]any // what is stored
 	Version  proto.Version  // of Latest
+
+	Action      bool // see Request.Action
+	AfterAction bool // an action has really changed the session since Snapshot
 
 	Response Response
 	Conflict Conflict // overrides the tenant's setting
@@ -45,10 +52,13 @@ func (r Rules) ValidateDecoded(save DecodedSave) (keys []string, _ Result, err e
 		}
 	}
 	record := &proto.Session{Changed: save.Version, User: save.LatestUser, Attributes: standIns.attributes(save.Latest)}
+	if save.AfterAction {
+		record.ActionChange = save.Version
+	}
 	records := Chain{{Value: NewRevision(proto.Key{}, record)}}
 	req := Proposal{View: NewView(records[0])}
 	req.View.edit = made
-	req.Request = Request{Snapshot: snapshot, Response: save.Response, Conflict: save.Conflict}
+	req.Request = Request{Snapshot: snapshot, Response: save.Response, Conflict: save.Conflict, Action: save.Action}
 
 	var v Verdict
 	switch {
@@ -62,6 +72,20 @@ func (r Rules) ValidateDecoded(save DecodedSave) (keys []string, _ Result, err e
 		v, err = r.validateSave(&req, made, records)
 	}
 	return slices.Collect(maps.Keys(v.edit.changes)), v.Result, r.Lose(&req, err)
+}
+
+// ChangesReally reports whether the values of such a library differ by more than stamps and independent attributes.
+func (r Rules) ChangesReally(before, after map[string]any) bool {
+	standIns := standIns{}
+	old, next := standIns.attributes(before), standIns.attributes(after)
+	stamps := stamps{now: r.Now, toJSON: standIns.outline}
+	for key := range old.Differences(next) {
+		independent := r.Settings.IsIndependent(key, Libraries{Framework: races.GoAdapter})
+		if !independent && stamps.differReally(key, old, next) {
+			return true
+		}
+	}
+	return false
 }
 
 // standIns has the distinct values of each key, of which a save has at most three. An attribute stands in for a value
@@ -86,10 +110,11 @@ func (s standIns) outline(standIn proto.Attribute) proto.Attribute {
 	return Outline(s[string(key)][index])
 }
 
-// Outline returns as much of a Go value as [Reads.ToJSON] needs. Maps and structs become objects, nil and false stay,
-// and anything else becomes true. json.Marshal would not do: it rejects a map[any]any, and skips some fields.
+// Outline returns a Go value as [Reads.ToJSON] needs it. Maps and structs become objects, and a time becomes a string.
+// What JSON cannot express becomes a list, so that a change to it is neither a removal nor a stamp. json.Marshal would
+// not do: it rejects a map[any]any, and skips some fields.
 func Outline(value any) proto.Attribute {
-	text, _ := json.Marshal(outline(reflect.ValueOf(value), 0)) // objects, booleans and null cannot fail
+	text, _ := json.Marshal(outline(reflect.ValueOf(value), 0)) // outline returns nothing that can fail
 	return jsonValue(text)
 }
 
@@ -97,26 +122,51 @@ func outline(value reflect.Value, depth int) any {
 	for value.Kind() == reflect.Pointer || value.Kind() == reflect.Interface {
 		value = value.Elem()
 	}
-	members := map[string]any{}
-	switch {
+	switch kind := value.Kind(); {
 	case !value.IsValid():
 		return nil
-	case value.Kind() == reflect.Bool:
+	case kind == reflect.Bool:
 		return value.Bool()
+	case value.CanInt():
+		return value.Int()
+	case value.CanUint():
+		return value.Uint()
+	case value.CanFloat() && math.Abs(value.Float()) <= math.MaxFloat64: // neither NaN nor infinite
+		return value.Float()
+	case kind == reflect.String && utf8.ValidString(value.String()):
+		return value.String()
+	case value.Type() == reflect.TypeFor[time.Time]():
+		return value.Interface().(time.Time).Format(time.RFC3339Nano)
 	case depth > maxRemovalDepth: // a custom decoder may have built a cycle
-		return true
-	case value.Kind() == reflect.Map:
+		return verbatim(value)
+	case kind == reflect.Map, kind == reflect.Struct:
+		return outlineMembers(value, depth+1)
+	case kind == reflect.Slice, kind == reflect.Array:
+		items := make([]any, value.Len())
+		for i := range items {
+			items[i] = outline(value.Index(i), depth+1)
+		}
+		return items
+	}
+	return verbatim(value)
+}
+
+func outlineMembers(value reflect.Value, depth int) map[string]any {
+	members := map[string]any{}
+	if value.Kind() == reflect.Map {
 		for key, member := range value.Seq2() {
-			members[fmt.Sprintf("%T %#[1]v", key.Interface())] = outline(member, depth+1)
+			members[fmt.Sprintf("%T %#[1]v", key.Interface())] = outline(member, depth)
 		}
-	case value.Kind() == reflect.Struct:
-		for field, member := range value.Fields() {
-			if field.IsExported() {
-				members[field.Name] = outline(member, depth+1)
-			}
+		return members
+	}
+	for field, member := range value.Fields() {
+		if field.IsExported() {
+			members[field.Name] = outline(member, depth)
+		} else {
+			members[field.Name] = verbatim(member) // such as the digits of a big.Int
 		}
-	default:
-		return true
 	}
 	return members
 }
+
+func verbatim(value reflect.Value) []string { return []string{fmt.Sprintf("%#v", value)} }

@@ -2,7 +2,9 @@ package rules
 
 import (
 	"math"
+	"math/big"
 	"testing"
+	"time"
 )
 
 func TestOutlineRevealsRemovals(t *testing.T) {
@@ -29,6 +31,41 @@ func TestOutlineRevealsRemovals(t *testing.T) {
 		after := string(Outline(test.after).Data)
 		if got := removedButKept(before, after, before, 0); got != test.want {
 			t.Errorf("%s: %s to %s is a removal: got %t, want %t", name, before, after, got, test.want)
+		}
+	}
+}
+
+func TestChangesReallyIgnoresOnlyStamps(t *testing.T) {
+	type item struct{ Name string }
+	type state struct {
+		Seen    time.Time
+		Token   string
+		Balance *big.Int
+		Rate    float64
+		Items   []*item
+	}
+	now := time.Date(2027, 1, 5, 12, 0, 0, 0, time.UTC)
+	stateAt := func(seen time.Time) state {
+		return state{seen, "4f1c9a7e41b2d8c3", big.NewInt(10), math.Inf(1), []*item{{"tea"}}}
+	}
+	r := Rules{Common: Common{Now: now}, Settings: &Settings{Independent: []string{"default"}}}
+	for name, test := range map[string]struct {
+		change func(*state)
+		want   bool
+	}{
+		"only the time":       {func(*state) {}, false},
+		"a token":             {func(s *state) { s.Token = "b2d8c34f1c9a7e41" }, false},
+		"a distant time":      {func(s *state) { s.Seen = now.AddDate(5, 0, 0) }, true},
+		"an unexported field": {func(s *state) { s.Balance = big.NewInt(9) }, true},
+		"a number":            {func(s *state) { s.Rate = math.Inf(-1) }, true},
+		"a list's item":       {func(s *state) { s.Items[0].Name = "jam" }, true},
+	} {
+		next := stateAt(now)
+		test.change(&next)
+		before := map[string]any{"state": stateAt(now.Add(-time.Minute)), "at": now.Unix() - 60, "flash": "Saved."}
+		after := map[string]any{"state": next, "at": now.Unix(), "_flash": []any{"Hello."}}
+		if got := r.ChangesReally(before, after); got != test.want {
+			t.Errorf("%s: ChangesReally() = %t, want %t", name, got, test.want)
 		}
 	}
 }

@@ -48,7 +48,7 @@ type Reads struct {
 	// Unknown is set for a framework that hides its reads. It counts as All. Like a stock store, such a request
 	// replaces the whole session if it changes anything.
 	Unknown bool
-	// ToJSON, if set, converts such a framework's opaque values, so that false and null are recognized as removals.
+	// ToJSON, if set, converts such a framework's opaque values, so that removals and stamps are recognized.
 	ToJSON func(proto.Attribute) proto.Attribute
 }
 

@@ -36,7 +36,8 @@ var timeLayouts = []string{
 // stamps compares the values of one save.
 type stamps struct {
 	now    time.Time
-	marked []string // see Snapshot.Stamps
+	marked []string                              // see Snapshot.Stamps
+	toJSON func(proto.Attribute) proto.Attribute // see Reads.ToJSON; may be nil
 }
 
 // differReally reports whether an attribute differs between before and after by more than stamps.
@@ -51,7 +52,13 @@ func (s stamps) differReally(name string, before, after proto.Attributes) bool {
 	}
 	old, had := before.Get(name)
 	next, has := after.Get(name)
-	if !had || !has || old.Kind != proto.JSON || next.Kind != proto.JSON {
+	if !had || !has {
+		return true
+	}
+	if s.toJSON != nil {
+		old, next = s.toJSON(old), s.toJSON(next)
+	}
+	if old.Kind != proto.JSON || next.Kind != proto.JSON {
 		return true
 	}
 	return !s.onlyStampsDiffer(name, string(old.Data), string(next.Data), 0)

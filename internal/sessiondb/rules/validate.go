@@ -105,6 +105,8 @@ func (r Rules) validateSave(req *Proposal, made edit, records Chain) (Verdict, e
 		return v, c.refusal(attribute)
 	case !req.completesLogin(own) && c.mayDrop(req):
 		c.drop(&v)
+	case !req.completesLogin(own) && req.Action && c.undoesAnyAction() && c.mayYield(req):
+		c.drop(&v) // a query has shown the cart and stamped the time, while another action has filled the cart
 	default:
 		return v, c.refusal(attribute)
 	}
@@ -234,8 +236,9 @@ type comparison struct {
 
 func (r Rules) newComparison(snapshot Snapshot, made edit, latest *proto.Session) *comparison {
 	c := &comparison{
-		Snapshot: snapshot, settings: r.Settings, stamps: stamps{r.Now, snapshot.Stamps}, made: made,
-		read: map[string]bool{}, changed: map[string]bool{}, modified: map[string]bool{},
+		Snapshot: snapshot, settings: r.Settings, made: made,
+		stamps: stamps{r.Now, snapshot.Stamps, snapshot.Reads.ToJSON},
+		read:   map[string]bool{}, changed: map[string]bool{}, modified: map[string]bool{},
 	}
 	for _, name := range snapshot.Reads.Names {
 		c.read[name] = true
