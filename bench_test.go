@@ -13,14 +13,27 @@ import (
 )
 
 func BenchmarkSessionRead(b *testing.B) {
-	benchmarkSession(b, func(s *session.Current) int { return s.Int("visits") })
+	benchmarkSession(b, http.MethodGet, func(s *session.Current) int { return s.Int("visits") })
 }
 
 func BenchmarkSessionSave(b *testing.B) {
-	benchmarkSession(b, func(s *session.Current) int { return s.Add("visits", 1) })
+	benchmarkSession(b, http.MethodGet, func(s *session.Current) int { return s.Add("visits", 1) })
 }
 
-func benchmarkSession(b *testing.B, visits func(*session.Current) int) {
+// Only the POST takes its session's turn.
+func BenchmarkSessionChange(b *testing.B) {
+	for _, method := range []string{http.MethodGet, http.MethodPost} {
+		b.Run(method, func(b *testing.B) {
+			benchmarkSession(b, method, func(s *session.Current) int {
+				visits := s.Int("visits") + 1
+				_ = s.Set("visits", visits) // a number is always valid
+				return visits
+			})
+		})
+	}
+}
+
+func benchmarkSession(b *testing.B, method string, visits func(*session.Current) int) {
 	node := open(b, Config{Store: "memory:", Cookie: Cookie{Secure: SecureNever}})
 	created, cookie, err := node.Sessions().Create(b.Context(), session.Draft{Values: map[string]any{"visits": 2}})
 	if err != nil {
@@ -36,7 +49,7 @@ func benchmarkSession(b *testing.B, visits func(*session.Current) int) {
 			b.Fatal("the session is missing")
 		}
 	}))
-	r := httptest.NewRequest(http.MethodGet, "/", nil)
+	r := httptest.NewRequest(method, "/", nil)
 	r.Header.Set("Cookie", "klatch="+cookie)
 	b.ReportAllocs()
 	for b.Loop() {

@@ -160,7 +160,7 @@ func TestFailedInvalidationReachesAPeerThatJoinsDuringTheOutage(t *testing.T) {
 		network, first := simulatedCluster(t, url, 1)
 		defer injectOnAllLinks(nil)
 		shared.links[0].Inject(allMethods, fake.Fail(store.ErrUnavailable))
-		second := openSimulated(t, network, url, 2)
+		second := openSimulated(t, network, Config{Store: url}, 2)
 		defer second.Close()
 		both := caches([]*Node{first[0], second}, prices, CacheOptions[string, price]{})
 		time.Sleep(time.Minute)

@@ -117,7 +117,12 @@ func (*operationSum) Histogram(string, string, metrics.Distribution, ...string) 
 
 // simulatedCluster starts count nodes on a simulated network, and must be called in a synctest bubble. Node i has the
 // address netsim.Addr(i+1).
-func simulatedCluster(t *testing.T, store string, count int) (network *netsim.Network, all []*Node) {
+func simulatedCluster(t *testing.T, store string, count int) (*netsim.Network, []*Node) {
+	t.Helper()
+	return simulatedClusterWith(t, Config{Store: store}, count)
+}
+
+func simulatedClusterWith(t *testing.T, config Config, count int) (network *netsim.Network, all []*Node) {
 	t.Helper()
 	network = netsim.New(netsim.Options{Conditions: netsim.Conditions{Delay: 100 * time.Microsecond}})
 	t.Cleanup(func() {
@@ -130,7 +135,7 @@ func simulatedCluster(t *testing.T, store string, count int) (network *netsim.Ne
 		time.Sleep(time.Minute) // memberlist does not wait for its goroutines
 	})
 	for i := 1; i <= count; i++ {
-		all = append(all, openSimulated(t, network, store, i))
+		all = append(all, openSimulated(t, network, config, i))
 	}
 	for _, node := range all {
 		testkit.WaitFor(t, 30*time.Second, "a ready node that knows all members", func() bool {
@@ -141,13 +146,14 @@ func simulatedCluster(t *testing.T, store string, count int) (network *netsim.Ne
 }
 
 // openSimulated opens the node with the number i, which joins the first. The caller must close it.
-func openSimulated(t *testing.T, network *netsim.Network, store string, i int) *Node {
+func openSimulated(t *testing.T, network *netsim.Network, config Config, i int) *Node {
 	t.Helper()
 	transport, err := network.Transport(netsim.Addr(i))
 	if err != nil {
 		t.Fatal(err)
 	}
-	config := Config{Store: store, Name: fmt.Sprint("n", i), Gossip: transport.Addr().String()}
+	config.Name = fmt.Sprint("n", i)
+	config.Gossip = transport.Addr().String()
 	if i > 1 {
 		config.Join = []string{netsim.Addr(1).String()}
 	}

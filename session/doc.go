@@ -12,13 +12,15 @@
 //
 // # Concurrent requests
 //
-// A stored session is always one that some of its requests, run one at a time, could have produced. A save merges the
-// request's changes into the latest state if nothing that the request has read has changed, so requests that use
-// different keys keep each other's changes, even on different nodes. If another request has changed something that this
-// request has read, one of the two loses: the save overwrites the other request's changes, is dropped, or fails with
-// [ErrConflict]; docs/reference/concurrent-requests.md has the rule. To lose nothing, use [Current.Add] or
-// [Current.Append] without reading the key, or serialize the requests with [Current.Lock]. A save never resurrects a
-// deleted session.
+// The actions of a session, its requests with the method POST, PUT, PATCH or DELETE, take turns. One that uses the
+// session while another has the turn waits for up to eight seconds, and then sees the other's changes. So two clicks
+// that add to a cart keep both items, even on different nodes.
+//
+// Other requests overlap. A save merges the request's changes into the latest state if nothing that the request has
+// read has changed. Otherwise one of the two loses: the save overwrites the other request's changes, is dropped, or
+// fails with [ErrConflict]; docs/reference/concurrent-requests.md has the rule. [Current.Add] and [Current.Append] lose
+// nothing if the key is not read. Use [Current.Lock] for side effects that must not repeat, such as a payment. A save
+// never resurrects a deleted session.
 //
 // # Timeouts
 //

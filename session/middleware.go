@@ -26,6 +26,9 @@ func (e *exchange) Value(key any) any {
 	if key, ok := key.(*sessionhttp.ContextKey); ok {
 		return e.current.tenant.ContextValue(e.Context, key)
 	}
+	if key == (sessionhttp.TurnsKey{}) {
+		return e.current.turns
+	}
 	return e.Context.Value(key)
 }
 
@@ -53,6 +56,9 @@ func (m *Manager) Serve(w http.ResponseWriter, r *http.Request, next http.Handle
 	e.current.arrival = arrival{
 		db: bound.DB, readOnly: bound.Policy.ReadOnly(r), request: r, cookies: r.Header["Cookie"], tenant: bound,
 		routed: &e.request, writer: &e.writer,
+	}
+	if len(e.current.cookies) > 0 && !e.current.readOnly {
+		e.current.turns = sessionhttp.NewTurns(r)
 	}
 	e.current.state = &e.current
 	if err := e.current.arrive(); err != nil {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/actions"
 	"klatch/internal/sessiondb/races"
 	"klatch/internal/sessiondb/rules"
 	"klatch/internal/sessionhttp"
@@ -65,12 +66,13 @@ func (c *requestState) outcome(ctx context.Context) outcome {
 	return o
 }
 
-// finish disables further saves and releases the lock, since the response may stream indefinitely. It reports whether
-// another goroutine has modified the session since the last save.
+// finish disables further saves, and gives up the lock and the turn, since the response may stream indefinitely. It
+// reports whether another goroutine has modified the session since the last save.
 func (c *requestState) finish() (missed bool) {
 	c.responded = true
 	c.keeper.tracking.Stop()
 	c.unlock()
+	c.turns.End()
 	if c.session != nil && c.session == c.visited { // resets the idle timeout, unless the save has done so
 		c.db.Touch(c.session, c.keeper.lastUse)
 	}
@@ -107,6 +109,7 @@ func (c *requestState) save(ctx context.Context, req sessiondb.Request) error {
 		c.setCookie = c.setCookie || s.Version() != before
 	}
 	if ended := c.next.ended; ended != nil {
+		defer c.turns.Return(ended.ID())
 		if err := c.deleteAll(ctx, ended); err != nil {
 			c.discard(err)
 			return err
@@ -164,6 +167,7 @@ func (c *requestState) discard(err error) {
 
 func (c *requestState) commit(ctx context.Context, s *sessiondb.Session, req sessiondb.Request) error {
 	if login := c.next.login; login != nil {
+		defer c.turns.Return(s.ID())
 		c.next.login = nil
 		login.Remember = c.next.remember
 		login.Response = req.Response
@@ -179,7 +183,13 @@ func (c *requestState) commit(ctx context.Context, s *sessiondb.Session, req ses
 		}
 	}
 	req.Visited = s == c.visited
-	return c.db.Commit(ctx, s, req)
+	req.Action = actions.IsAction(req.Response.Method)
+	if err := c.db.Commit(ctx, s, req); err != nil {
+		c.turns.Failed(s.ID(), err)
+		return err
+	}
+	c.turns.Saved(s, races.Go, req.Response.Status != 0) // only the final save knows its status
+	return nil
 }
 
 // unlock releases the lock unless the save already did.

@@ -123,6 +123,10 @@ func (c *requestState) loadOnFirstUse(ctx context.Context) error {
 		defer cancel()
 		s, outdated, err = c.load(detached, &c.storage, false)
 	}
+	// A request that begins by locking its session waits for the lock instead, and then loads the session again.
+	if s != nil && !c.lock.asked && !c.responded {
+		s = c.turns.Take(ctx, c.db, s)
+	}
 	if s == nil && err == nil && c.visited != nil {
 		// The session existed earlier in this slow request, when pin looked it up, but has ended since. The handler
 		// gets an empty session that cannot be saved. With no session at all, its next write would start a new one, as

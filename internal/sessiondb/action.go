@@ -112,5 +112,18 @@ func (a *Action) Failed(err error) {
 // Return ends the action's turn, if it holds one. It does not block.
 func (a *Action) Return() { a.m.turns.Return(a.turn) }
 
+// Sticky reports whether the setting session.mode is sticky.
+func (m *Manager) Sticky() bool { return m.settings.Sticky }
+
+// ChangedByActionSince reports whether an action has really changed the session after the given version.
+func (s *Session) ChangedByActionSince(version proto.Version) bool {
+	return s.baseRecord().ActionChange > version
+}
+
+// ChangesReally applies [rules.Rules.ChangesReally] with the tenant's settings.
+func (m *Manager) ChangesReally(before, after map[string]any) bool {
+	return m.rules().ChangesReally(before, after)
+}
+
 // Turns returns the turns of all tenants, for the node's lifecycle.
 func (m *Manager) Turns() *actions.Turns { return m.turns }

@@ -11,6 +11,7 @@ import (
 	"github.com/gorilla/sessions"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/actions"
 	"klatch/internal/sessiondb/rules"
 	"klatch/internal/sessionhttp"
 	"klatch/session"
@@ -36,6 +37,7 @@ type Store struct {
 
 	tenants sessionhttp.Tenants
 	views   views
+	turns   requestTurns
 }
 
 var _ sessions.Store = (*Store)(nil)
@@ -120,7 +122,7 @@ func (s *Store) find(r *http.Request, name string) (*sessions.Session, error) {
 	return made, unreadable
 }
 
-// load loads the session of one cookie, and keeps it alive during the request.
+// load loads the session of one cookie, keeps it alive during the request, and takes its turn.
 func (s *Store) load(r *http.Request, token sessiondb.Token) (*view, error) {
 	tenant := s.tenants.OfRequest(r)
 	if tenant.TenantErr != nil {
@@ -137,6 +139,7 @@ func (s *Store) load(r *http.Request, token sessiondb.Token) (*view, error) {
 	}
 	loaded.Authenticate(token.Secret)
 	keepAlive(r.Context(), tenant.DB, loaded.ID(), loaded.Idle())
+	loaded = s.turns.of(r).Take(r.Context(), tenant.DB, loaded)
 	return newView(tenant, loaded), nil
 }
 
@@ -205,7 +208,9 @@ func (s *Store) Save(r *http.Request, w http.ResponseWriter, saved *sessions.Ses
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), tenant.DB.SaveTimeoutWithLock())
 	defer cancel()
+	turns := s.turns.of(r)
 	if saved.Options.MaxAge < 0 {
+		defer turns.Return(saved.ID)
 		if err := s.destroy(ctx, tenant.DB, r, saved); err != nil {
 			return fmt.Errorf("deleting the session: %w", err)
 		}
@@ -227,8 +232,8 @@ func (s *Store) Save(r *http.Request, w http.ResponseWriter, saved *sessions.Ses
 		}
 	}
 	user := s.userIn(saved.Values)
-	req := sessiondb.Request{Response: sessionhttp.PresumedResponse(r)}
-	err = known.save(ctx, tenant.DB, req, user, saved.ID == "")
+	req := sessiondb.Request{Response: sessionhttp.PresumedResponse(r), Action: actions.IsAction(r.Method)}
+	err = known.save(ctx, tenant.DB, turns, req, user, saved.ID == "")
 	// The changes were dropped, or a logout has ended the session. Set no cookie, because it could overwrite the cookie
 	// of a concurrent login.
 	if rules.ResponseStands(err) {

@@ -6,6 +6,7 @@ import (
 	"maps"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 )
 
 // This file detects logins and logouts, and reports them to the node. To detect them, the store calls Store.User on a
@@ -44,10 +45,14 @@ func (v *view) logsOut(user string) bool { return user == "" && v.user != "" }
 
 // save saves the session. user is whom Store.User finds in the values to be saved; if that differs from v.user, the
 // save is a login or a logout. If renew is set, the session gets a new ID.
-func (v *view) save(ctx context.Context, db *sessiondb.Manager, req sessiondb.Request, user string, renew bool) error {
+func (v *view) save(
+	ctx context.Context, db *sessiondb.Manager, turns *sessionhttp.Turns, req sessiondb.Request,
+	user string, renew bool,
+) error {
 	if user == v.user && !renew {
-		return db.Commit(ctx, v.session, req)
+		return v.commit(ctx, db, turns, req)
 	}
+	defer turns.Return(v.session.ID())
 	// Applications that come from gorilla's CookieStore have had no ID to renew. Whoever has planted the cookie must
 	// not be logged in too. A session that the handler has named by its ID has no cookie to replace.
 	automatic := !renew && user != "" && v.session.Token().Secret != ""

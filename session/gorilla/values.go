@@ -106,7 +106,7 @@ func sameDecoded(a, b []byte) bool {
 }
 
 // outline converts a gob-encoded attribute to simplified JSON. The node cannot read gob, and needs the JSON to
-// recognize a removal, such as Values["authenticated"] = false, which a concurrent save must not undo.
+// recognize a removal, such as Values["authenticated"] = false, which a concurrent save must not undo, or a stamp.
 func outline(attribute sessiondb.Value) sessiondb.Value {
 	e, err := decode(attribute.Data)
 	if err != nil { // the attribute belongs to another program or release

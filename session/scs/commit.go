@@ -10,6 +10,7 @@ import (
 	"klatch/internal/sessiondb"
 	"klatch/internal/sessiondb/races"
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/sessionhttp"
 	"klatch/session"
 )
 
@@ -25,6 +26,7 @@ type commit struct {
 	own     content       // the values and deadline that the request wants to save
 	encoded []byte        // the field own in encoded form, as scs has passed it to CommitCtx
 	expiry  time.Time
+	turns   *sessionhttp.Turns // nil unless the request is an action inside klatch's middleware
 }
 
 // create saves a new session. It fails with rules.ErrExists if the token has been used before.
@@ -58,7 +60,7 @@ func (c *commit) create(ctx context.Context) error {
 // saved is the stored session, and must have exactly those values.
 func (c *commit) remember(ctx context.Context, saved *sessiondb.Session) {
 	c.store.requests.remember(ctx, loadedSession{
-		token: c.known.token, content: c.encoded, proof: saved.Proof(),
+		token: c.known.token, content: c.encoded, version: saved.Version(), proof: saved.Proof(),
 		user: c.own.user, bound: c.own.user == saved.User(),
 	})
 }
@@ -133,6 +135,7 @@ func (c *commit) validateTransition(known loadedSession, last *sessiondb.Session
 	save := rules.DecodedSave{
 		Snapshot: snapshot.values, Own: c.own.values, Latest: latest.values, Version: last.Version(),
 		Rotates: true, OwnUser: c.own.user, LatestUser: latest.user,
+		Response: rules.Response{Route: unknownRoute},
 	}
 	submittedTwice := last.ID() != idOf(known.token) // another request has renewed the same token
 	if submittedTwice {
@@ -164,6 +167,7 @@ func (c *commit) save(ctx context.Context) error {
 		c.db.NoteConflict(unknownRoute, &result, err)
 		return err
 	}
+	c.turns.Failed(idOf(c.known.token), err)
 	// The conflict is counted when ErrorFunc repeats the commit, or else when the request ends.
 	cancelCount := context.AfterFunc(ctx, func() { c.db.NoteConflict(unknownRoute, &result, err) })
 	return &refusedError{err, func(response rules.Response) error {
@@ -196,10 +200,11 @@ func (c *commit) lose(response rules.Response, cause error) error {
 // commit is compared.
 func (c *commit) trySave(ctx context.Context, response rules.Response) (rules.Result, error) {
 	var result applied
-	err := update(ctx, c.db, idOf(c.known.token), c.known.proof, func(current *sessiondb.Session) (err error) {
+	apply := func(current *sessiondb.Session) (err error) {
 		result, err = c.apply(current, response)
 		return err
-	})
+	}
+	saved, err := update(ctx, c.db, idOf(c.known.token), c.known.proof, c.isRealAction(), apply)
 	switch {
 	case errors.Is(err, session.ErrGone) && c.changesNothing():
 		return rules.Result{}, errNothingLost
@@ -210,10 +215,24 @@ func (c *commit) trySave(ctx context.Context, response rules.Response) (rules.Re
 	case result.refusal != nil:
 		return rules.Result{}, result.refusal
 	}
+	c.turns.Saved(saved, races.GoAdapter, false)
+	if result.current {
+		c.known.version = saved.Version()
+	}
 	c.known.content = result.snapshot
 	c.known.user = c.own.user
 	c.store.requests.remember(ctx, c.known)
 	return result.Result, nil
+}
+
+// isRealAction reports whether the commit is an action's, and changes more than stamps and independent values. The node
+// cannot tell, because it sees all values as one opaque attribute.
+func (c *commit) isRealAction() bool {
+	if c.turns == nil || c.known.content == nil || bytes.Equal(c.known.content, c.encoded) {
+		return false
+	}
+	snapshot, err := c.store.decode(c.known.content)
+	return err != nil || c.db.ChangesReally(snapshot.values, c.own.values)
 }
 
 func (c *commit) changesNothing() bool {
@@ -230,6 +249,7 @@ type applied struct {
 	// snapshot is the request's snapshot after this commit: the encoded values that it has loaded, plus its saved
 	// changes. The request's next commit is compared with it.
 	snapshot []byte
+	current  bool // the stored session has exactly that snapshot
 	// refusal is set if the commit has lost a race. apply does not return it as an error, because the node would count
 	// the conflict at once, although ErrorFunc may still repeat the commit with another result; see commit.save.
 	refusal error
@@ -246,7 +266,7 @@ func (c *commit) apply(current *sessiondb.Session, response rules.Response) (app
 		return applied{}, err
 	}
 	if !contended {
-		return applied{snapshot: c.encoded}, c.write(current, latest, c.own)
+		return applied{snapshot: c.encoded, current: true}, c.write(current, latest, c.own)
 	}
 	snapshot, err := c.store.decode(c.known.content)
 	if err != nil {
@@ -256,7 +276,7 @@ func (c *commit) apply(current *sessiondb.Session, response rules.Response) (app
 	var keys []string
 	keys, result.Result, result.refusal = c.db.ValidateDecoded(rules.DecodedSave{
 		Snapshot: snapshot.values, Own: c.own.values, Latest: latest.values, Version: current.Version(),
-		Response: response,
+		Response: response, Action: c.turns != nil, AfterAction: current.ChangedByActionSince(c.known.version),
 	})
 	if result.refusal != nil {
 		return result, nil //nolint:nilerr // see applied.refusal

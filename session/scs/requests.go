@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"klatch/internal/sessiondb"
+	"klatch/proto"
 )
 
 // maxLoaded bounds the sessions remembered per context, in case a context is long-lived. A request loads one session,
@@ -24,6 +25,7 @@ type requests struct {
 type loadedSession struct {
 	token     string
 	content   []byte             // the encoded values as last loaded or saved (the snapshot); shared, so never modified
+	version   proto.Version      // the last version of the session that is known to have had content
 	proof     string             // tells the node which session and user the request has read (Klatch-Proof)
 	user      string             // the user that Options.User finds in content
 	bound     bool               // the node has recorded the same user for the session; see Store.load

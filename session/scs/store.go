@@ -115,12 +115,18 @@ func (s *Store) FindCtx(ctx context.Context, token string) (b []byte, found bool
 	if err != nil {
 		return nil, false, fmt.Errorf("loading the session: %w", err)
 	}
+	if turns := sessionhttp.TurnsOf(ctx); turns != nil && loaded.Authenticate(sessiondb.Secret(token)) {
+		if later := turns.Take(ctx, db, loaded); later != loaded {
+			loaded, user = later, s.userIn(later)
+		}
+	}
 	stored, found := loaded.Get(contentName)
 	if !found {
 		return nil, false, nil
 	}
 	s.requests.remember(ctx, loadedSession{
-		token: token, content: stored.Data, proof: loaded.Proof(), user: user, bound: user == loaded.User(),
+		token: token, content: stored.Data, version: loaded.Version(), proof: loaded.Proof(),
+		user: user, bound: user == loaded.User(),
 	})
 	s.keepAlive(ctx, db, loaded.ID(), time.Until(expiryOf(loaded)))
 	return bytes.Clone(stored.Data), true, nil // a codec may modify its input
@@ -135,6 +141,7 @@ func (s *Store) DeleteCtx(ctx context.Context, token string) error {
 	if err != nil {
 		return err
 	}
+	defer sessionhttp.TurnsOf(ctx).Return(idOf(token))
 	known, found := s.requests.lookup(ctx, token)
 	deleted, err := db.DeleteWith(ctx, idOf(token), rules.DeleteOptions{Proof: known.proof})
 	if err != nil {
@@ -172,6 +179,7 @@ func (s *Store) CommitCtx(ctx context.Context, token string, b []byte, expiry ti
 	}
 	known, found := s.requests.lookup(ctx, token)
 	c := &commit{store: s, db: db, known: known, encoded: b, own: own, expiry: expiry}
+	c.turns = sessionhttp.TurnsOf(ctx)
 	// The handler has called Commit itself, and that logout has deleted the session. LoadAndSave now commits the same
 	// values again, which must not fail.
 	if known.loggedOut && own.user == "" {
@@ -228,8 +236,11 @@ func (s *Store) keepAlive(ctx context.Context, db *sessiondb.Manager, id string,
 			}
 			return setExpiry(current, expiry, latest.deadline)
 		}
+		if ctx.Err() != nil {
+			return
+		}
 		// If this fails, the request's own commit reports the error.
-		if ctx.Err() == nil && update(ctx, db, id, "", extend) == nil {
+		if _, err := update(ctx, db, id, "", false, extend); err == nil {
 			s.keepAlive(ctx, db, id, left)
 		}
 	})
@@ -261,17 +272,20 @@ func (s *Store) AllCtx(ctx context.Context) (map[string][]byte, error) {
 }
 
 // update applies change to the latest stored version of a session. proof is the request's loadedSession.proof, or "".
-// With a proof, update fails if the session's user has changed since that request loaded the session.
-func update(ctx context.Context, db *sessiondb.Manager, id, proof string, change func(*sessiondb.Session) error) error {
+// With a proof, update fails if the session's user has changed since that request loaded the session. protect marks
+// the result as an action's real change.
+func update(
+	ctx context.Context, db *sessiondb.Manager, id, proof string, protect bool, change func(*sessiondb.Session) error,
+) (*sessiondb.Session, error) {
 	// All scs values are stored in one attribute. With session.conflict=strict, any two concurrent writes would
 	// conflict on that attribute, so the setting is overridden here. commit.apply applies it to the individual values
 	// instead.
-	req := sessiondb.Request{Conflict: rules.Merge}
-	_, err := db.Update(ctx, id, sessiondb.LoadOptions{Proof: proof}, req, change)
+	req := sessiondb.Request{Conflict: rules.Merge, Action: protect}
+	saved, err := db.Update(ctx, id, sessiondb.LoadOptions{Proof: proof}, req, change)
 	if errors.Is(err, session.ErrNotFound) {
-		return session.ErrGone
+		return nil, session.ErrGone
 	}
-	return err
+	return saved, err
 }
 
 // expiryOf returns when a stored session ends.

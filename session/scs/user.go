@@ -94,6 +94,7 @@ func (c *commit) logOut(ctx context.Context) error {
 // setUser saves a login or logout that keeps the token. It replaces all stored values with this request's, so that a
 // value that a concurrent request has saved for the previous user does not reach the next user.
 func (c *commit) setUser(ctx context.Context) error {
+	defer c.turns.Return(idOf(c.known.token))
 	current, err := c.loadLatest(ctx)
 	if err != nil {
 		return err

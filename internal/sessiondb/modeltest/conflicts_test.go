@@ -131,10 +131,28 @@ func (x race) undoesRemoval(in state) bool {
 	})
 }
 
+// asksForTurns reports whether the changes of r are protected. The handlers that use the HTTP API name no action.
+func (r *request) asksForTurns() bool { return !r.remote && r.kind == action }
+
+// undoesAction reports whether a win would replace a protected change with a value that depends on an older one.
+func (x race) undoesAction() bool {
+	return x.revision < x.secret.acted && anyName(func(name string) bool {
+		return x.changed(name) && x.read(name) && x.stored[0].values[name] != x.own(name)
+	})
+}
+
+// losesChange reports whether the request has a change that no other has stored.
+func (x race) losesChange() bool {
+	return anyName(func(name string) bool { return x.modified(name) && x.latest().values[name] != x.own(name) })
+}
+
 // mayDrop reports whether one of the two exceptions to case 3 applies.
 func (x race) mayDrop(k kind) bool {
 	removes := anyName(func(name string) bool { return x.view.has(name) && x.own(name) == 0 && x.latest().has(name) })
 	unique := anyName(func(name string) bool { return x.modified(name) && !x.changed(name) })
+	if x.asksForTurns() && x.losesChange() {
+		return false
+	}
 	return k == page || (!removes && (k == redirect || !unique))
 }
 
@@ -192,12 +210,17 @@ func (m *model) validate(r *request, c change, k kind) (change, outcome) {
 	completesLogin := r.completesLogin()
 	wins := r.secret.live() && x.wins()
 	predatesLock := r.revision < r.secret.locked
+	yields := wins && !predatesLock && !completesLogin && x.undoesAction()
 	switch {
 	case x.merges():
 		return x.merged(), applied
 	case !anyName(x.modified) && (!m.strict || !overwrites):
 		return c.exempt(), skipped
 	case m.strict:
+		return change{}, refused
+	case yields && x.mayDrop(k) && (k != action || !x.losesChange()):
+		return change{values: c.exempt().values}, dropped
+	case yields:
 		return change{}, refused
 	case wins && !predatesLock, r.secret.live() && completesLogin && !x.undoesRemoval(x.latest()):
 		return x.restored(), applied

@@ -76,6 +76,7 @@ type secret struct {
 	seen     time.Time // when a request was last in flight, which may have reset the idle timeout
 	holder   *request  // has the lock
 	locked   int       // the revision of the last change under the lock
+	acted    int       // the revision of the last change by a request that asks for turns
 
 	ended    bool
 	revoked  bool
@@ -392,8 +393,12 @@ func (m *model) save(r *request, made change, k kind) status {
 	}
 	before := s.state
 	m.store(s, c)
-	if s.holder == r && anyName(func(name string) bool { return s.values[name] != before.values[name] }) {
+	differs := func(name string) bool { return s.values[name] != before.values[name] }
+	if s.holder == r && anyName(differs) {
 		s.locked = s.revision
+	}
+	if r.asksForTurns() && !r.completesLogin() && anyName(differs) {
+		s.acted = s.revision
 	}
 
 	switch result {

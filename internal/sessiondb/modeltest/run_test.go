@@ -171,7 +171,8 @@ func (healthy) InSharedOutage() bool { return false }
 
 func newWorld(t *testing.T, s scenario) *world {
 	settings := sessiondb.Settings{
-		Idle: s.defaults.idle, Absolute: s.defaults.absolute, MaxSessions: s.perUser, Sticky: s.sticky,
+		NoTurns: true, // a scenario steps through requests that overlap
+		Idle:    s.defaults.idle, Absolute: s.defaults.absolute, MaxSessions: s.perUser, Sticky: s.sticky,
 	}
 	if s.refuse {
 		settings.OverLimit = rules.Refuse

@@ -32,7 +32,7 @@ type Session interface {
 // Library returns a handler that loads its session from m, calls handle, and saves the session.
 type Library func(m *session.Manager, handle func(Session)) http.Handler
 
-// Overlap is a slow request, during which another one runs on another node.
+// Overlap is a slow request, during which another one runs on another node: once as a page, and once as an action.
 //
 // A handler is a list of statements: "key=JSON" sets a value, "-key" deletes it, and the others are "clear", "rotate"
 // and "save". A session is written as the handler that creates it, with sorted keys.
@@ -46,34 +46,45 @@ type Overlap struct {
 
 	Want    string // the session of the browser's last cookie
 	Outcome string // the conflicts that the slow request's node counts; "refused" means status 409
+	// Protected, if set, means that the slow request is refused if the other is an action, and is the session then.
+	Protected string
 }
 
 // Run checks the overlaps that all libraries have in common, and the additional ones.
 func Run(t *testing.T, library Library, additional ...Overlap) {
 	gob.Register(map[string]any{})
 	for _, o := range slices.Concat(overlaps, removals(), passwordResets(), additional) {
-		t.Run(o.Name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { o.check(t, library) })
-		})
+		for _, other := range []string{http.MethodGet, http.MethodPost} {
+			if other == http.MethodPost && o.Protected != "" {
+				o.Want, o.Outcome = o.Protected, "refused"
+			}
+			t.Run(o.Name+"/"+other, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) { o.check(t, library, other) })
+			})
+		}
 	}
 }
 
-func (o Overlap) check(t *testing.T, library Library) {
+func (o Overlap) check(t *testing.T, library Library, otherMethod string) {
 	var opts sessiondb.Options
+	opts.Settings.NoTurns = true
 	if o.Strict {
 		opts.Settings.Conflict = rules.Strict
 	}
 	nodes := pair.NewWith(t, nil, opts)
 	b := &browser{t: t}
-	post := func(handle func(Session)) {
-		if status := b.send(http.MethodPost, library(nodes[1], handle)); status != http.StatusOK {
+	on := func(node *session.Manager, handle func(Session)) http.HandlerFunc {
+		return func(w http.ResponseWriter, r *http.Request) { node.Serve(w, r, library(node, handle)) }
+	}
+	send := func(handle func(Session)) {
+		if status := b.send(otherMethod, on(nodes[1], handle)); status != http.StatusOK {
 			t.Fatalf("got status %d without a conflict, want 200", status)
 		}
 	}
-	post(func(s Session) { execute(t, s, o.Initial) })
-	status := b.send(cmp.Or(o.Method, http.MethodPost), library(nodes[0], func(slow Session) {
+	send(func(s Session) { execute(t, s, o.Initial) })
+	status := b.send(cmp.Or(o.Method, http.MethodPost), on(nodes[0], func(slow Session) {
 		execute(t, slow, o.Before)
-		post(func(other Session) { execute(t, other, o.Other) })
+		send(func(other Session) { execute(t, other, o.Other) })
 		execute(t, slow, o.After)
 	}))
 
@@ -85,7 +96,7 @@ func (o Overlap) check(t *testing.T, library Library) {
 	if got := outcomes(nodes.Internal(0).Stats()); got != o.Outcome || status != wantStatus {
 		t.Errorf("got status %d and the conflicts %q, want %d and %q", status, got, wantStatus, o.Outcome)
 	}
-	post(func(s Session) {
+	send(func(s Session) {
 		if got := describe(s); got != o.Want {
 			t.Errorf("session = %s, want %s", got, o.Want)
 		}

@@ -5,15 +5,18 @@ import "net/http"
 // largeMap is a value that gob hardly ever encodes the same way twice.
 const largeMap = `m={"a":1,"b":2,"c":3,"d":4,"e":5,"f":6,"g":7,"h":8,"i":9,"j":10}`
 
+// The values of "seen" are times near the start of a synctest bubble.
 var overlaps = []Overlap{
 	{
 		Name: "a cart keeps its total", Initial: `cart={} total=0`,
 		Other: `cart={"laptop":900} total=900`, After: `cart={"pen":1} total=1`,
 		Want: `cart={"pen":1} total=1`, Outcome: "overwritten",
+		Protected: `cart={"laptop":900} total=900`,
 	},
 	{
 		Name: "a cart with one key per item keeps its total", Initial: "total=0",
 		Other: "laptop=900 total=900", After: "pen=1 total=1", Want: "pen=1 total=1", Outcome: "overwritten",
+		Protected: "laptop=900 total=900",
 	},
 	{
 		Name: "an unchanged session overwrites nothing", Initial: "a=1 " + largeMap,
@@ -24,8 +27,9 @@ var overlaps = []Overlap{
 		Other: "a=2", After: "-flash", Want: "a=2",
 	},
 	{
-		Name: "an independent key is not overwritten", Initial: "a=1 returnTo=1",
-		Other: "a=2 flash=1 -returnTo", After: "b=1", Want: "a=1 b=1 flash=1", Outcome: "overwritten",
+		Name: "an independent key is not overwritten", Initial: "_flash=1 a=1",
+		Other: "a=2 flash=1 -_flash", After: "b=1", Want: "a=1 b=1 flash=1", Outcome: "overwritten",
+		Protected: "a=2 flash=1",
 	},
 	{
 		Name: "an independent key is saved when the rest is dropped", Method: http.MethodGet, Initial: "flash=1 user=1",
@@ -40,8 +44,12 @@ var overlaps = []Overlap{
 		Other: "-code", After: "user=false", Want: "user=1", Outcome: "refused",
 	},
 	{
-		Name: "a timestamp is dropped", Initial: "seen=1 user=1",
-		Other: "-user seen=2", After: "seen=3", Want: "seen=2", Outcome: "dropped",
+		Name: "a timestamp is dropped", Initial: "seen=946684801 user=1",
+		Other: "-user seen=946684802", After: "seen=946684803", Want: "seen=946684802", Outcome: "dropped",
+	},
+	{
+		Name: "a counter is not dropped", Initial: "hits=1 user=1",
+		Other: "-user hits=2", After: "hits=3", Want: "hits=2", Outcome: "refused",
 	},
 	{
 		Name: "strict refuses even a page", Strict: true, Method: http.MethodGet, Initial: "a=1",
@@ -62,14 +70,16 @@ var overlaps = []Overlap{
 	{
 		Name: "a second save replaces the session", Initial: "a=1",
 		Before: "a=2 save", Other: "a=3 b=1", After: "c=1", Want: "a=2 c=1", Outcome: "overwritten",
+		Protected: "a=3 b=1",
 	},
 	{
 		Name: "an empty save does not advance the snapshot", Initial: "a=1",
 		Other: "a=2", After: "save flash=1 save b=1", Want: "a=1 b=1 flash=1", Outcome: "overwritten",
+		Protected: "a=2 flash=1",
 	},
 	{
-		Name: "dropped changes remain unsaved", Initial: "seen=1 user=1",
-		Other: "-user seen=2", After: "seen=3 save", Want: "seen=2", Outcome: "dropped dropped",
+		Name: "dropped changes remain unsaved", Initial: "seen=946684801 user=1",
+		Other: "-user seen=946684802", After: "seen=946684803 save", Want: "seen=946684802", Outcome: "dropped dropped",
 	},
 	{
 		Name: "a rotation continues from its snapshot", Initial: "a=1",
@@ -120,16 +130,18 @@ func passwordResets() (all []Overlap) {
 		all = append(all, Overlap{
 			Name: "a code after " + reset, Initial: initial,
 			Other: forgot, After: "verified=true", Want: mallory + " verified=true", Outcome: "overwritten",
+			Protected: ann + unverified,
 		}, Overlap{
 			Name: "a code before " + reset, Initial: initial,
 			Other: "verified=true", After: forgot, Want: ann + unverified, Outcome: "overwritten",
+			Protected: mallory + " verified=true",
 		}, Overlap{
 			Name: "a code that rotates after " + reset, Initial: initial,
 			Other: forgot, After: "rotate verified=true", Want: mallory + " verified=true", Outcome: "overwritten",
 		}, Overlap{
 			Name: "a popped code after " + reset, Initial: initial,
 			Other: forgot, After: "-code verified=true",
-			Want: `account="mallory" verified=true`, Outcome: "overwritten",
+			Want: `account="mallory" verified=true`, Outcome: "overwritten", Protected: ann + unverified,
 		}, Overlap{
 			Name: "a strict code after " + reset, Strict: true, Initial: initial,
 			Other: forgot, After: "verified=true", Want: ann + unverified, Outcome: "refused",

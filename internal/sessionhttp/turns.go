@@ -1,0 +1,157 @@
+package sessionhttp
+
+import (
+	"context"
+	"math/rand/v2"
+	"net/http"
+	"strconv"
+	"sync"
+	"time"
+
+	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/actions"
+	"klatch/internal/sessiondb/races"
+	"klatch/proto"
+)
+
+// Turns has the turns that one action takes; see package actions. There is one for each session that the action loads,
+// and gorilla/sessions can have several in a request.
+//
+// A nil *Turns is that of a request that takes no turns. Turns is safe for concurrent use.
+type Turns struct {
+	request context.Context
+	route   races.Route
+
+	mu    sync.Mutex // guards the fields below; held during a wait
+	taken []turn
+	room  [1]turn // backs taken, to avoid an allocation
+	ended bool
+}
+
+type turn struct {
+	session string // the ID under which the request has loaded the session
+	action  *sessiondb.Action
+}
+
+// NewTurns returns the Turns of r, or nil if r is no action. The caller must call [Turns.End].
+func NewTurns(r *http.Request) *Turns {
+	if !actions.IsAction(r.Method) {
+		return nil
+	}
+	t := &Turns{request: r.Context(), route: races.Route{Method: r.Method, Path: r.URL.Path}}
+	t.taken = t.room[:0]
+	return t
+}
+
+// TurnsKey is the context key under which the session middleware offers a request's Turns to scs and gorilla/sessions.
+type TurnsKey struct{}
+
+// TurnsOf returns the Turns of the request that ctx belongs to. It returns nil outside the session middleware.
+func TurnsOf(ctx context.Context) *Turns {
+	t, _ := ctx.Value(TurnsKey{}).(*Turns)
+	return t
+}
+
+// Take takes the turn of s, which the request has just loaded with its secret, and waits for it if necessary. It
+// returns the session with which the request goes on: s, or a later version that another action has saved.
+func (t *Turns) Take(ctx context.Context, db *sessiondb.Manager, s *sessiondb.Session) *sessiondb.Session {
+	if t == nil {
+		return s
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.ended || t.actionOf(s.ID()) != nil { // a request that loads its session twice must not wait for itself
+		return s
+	}
+	token := s.Token()
+	action := db.Action(strconv.FormatUint(rand.Uint64(), 32), token.Secret, t.route, "")
+	t.taken = append(t.taken, turn{s.ID(), action})
+	busy, newer := action.Take(ctx, s, db.Sticky())
+	if !busy && newer == 0 {
+		return s
+	}
+	load := sessiondb.LoadOptions{After: newer, Proof: s.Proof()}
+	if busy {
+		load.After = t.wait(ctx, action, s, db.Sticky())
+	}
+	if action.Ticket() == "" { // the owner may have failed before it could name the last saved version
+		load.Level = sessiondb.Latest
+	}
+	if reloaded, err := db.LoadCookie(ctx, new(sessiondb.Session), token, load); action.Accepts(reloaded, err) {
+		return reloaded
+	}
+	return s
+}
+
+// wait is [sessiondb.Action.Wait], but also ends if the client disconnects.
+func (t *Turns) wait(ctx context.Context, action *sessiondb.Action, s *sessiondb.Session, sticky bool) proto.Version {
+	ctx, cancel := context.WithTimeout(ctx, min(timeLeft(ctx), timeLeft(t.request))/2)
+	defer cancel()
+	defer context.AfterFunc(t.request, cancel)()
+	return action.Wait(ctx, s, sticky)
+}
+
+// timeLeft returns how long a request may last, or a minute if that is less. A wait uses at most half of that time.
+// Behind an [http.TimeoutHandler] of five seconds, a wait of eight would fail the request before its handler had run.
+func timeLeft(ctx context.Context) time.Duration {
+	left := time.Minute
+	if deadline, ok := ctx.Deadline(); ok {
+		left = min(left, time.Until(deadline))
+	}
+	if server, ok := ctx.Value(http.ServerContextKey).(*http.Server); ok {
+		for _, timeout := range []time.Duration{server.ReadTimeout, server.WriteTimeout} {
+			if timeout > 0 {
+				left = min(left, timeout)
+			}
+		}
+	}
+	return left
+}
+
+// Saved reports a successful save of s, as [sessiondb.Action.Saved] does.
+func (t *Turns) Saved(s *sessiondb.Session, framework string, last bool) {
+	if t != nil {
+		t.with(s.ID(), func(a *sessiondb.Action) { a.Saved(s, framework, last) })
+	}
+}
+
+// Failed reports the error of a save of the session with the given ID.
+func (t *Turns) Failed(id string, err error) { t.with(id, func(a *sessiondb.Action) { a.Failed(err) }) }
+
+// Return ends the turn of the session that the request has loaded under the given ID, as after a login or a logout.
+func (t *Turns) Return(id string) { t.with(id, (*sessiondb.Action).Return) }
+
+// End returns all turns. The request takes no more.
+func (t *Turns) End() {
+	if t == nil {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.ended = true
+	for _, taken := range t.taken {
+		taken.action.Return()
+	}
+}
+
+// with calls do with the action on a session, if the request has asked for that session's turn.
+func (t *Turns) with(id string, do func(*sessiondb.Action)) {
+	if t == nil {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if action := t.actionOf(id); action != nil {
+		do(action)
+	}
+}
+
+// actionOf returns the action on a session, or nil. The caller must hold t.mu.
+func (t *Turns) actionOf(id string) *sessiondb.Action {
+	for _, taken := range t.taken {
+		if taken.session == id {
+			return taken.action
+		}
+	}
+	return nil
+}
