@@ -13,8 +13,8 @@ import (
 // request's assignments and deletions to the stored session, whatever the request has read.
 //
 // The zero value is Spring Session on Redis, and each stored state must be exactly the one that Redis would have.
-// klatch differs in three ways: it may leave out an unchanged object, it protects a change under the lock from a
-// request that has read the older value, and it validates the saves that overlap a rotation.
+// klatch differs in three ways: it may leave out an unchanged object, it protects an action's change, and one under
+// the lock, from a request that has read the older value, and it validates the saves that overlap a rotation.
 type ByAttribute struct {
 	// SkipsUnchanged means that putting back an object that the request has read, and left unchanged, is no write.
 	SkipsUnchanged bool
@@ -41,9 +41,11 @@ type recorder struct {
 	replaced map[string]bool // the writes that are more than putting back an object
 	read     map[string]bool // the attributes whose stored values it has got, or whose saved objects it holds
 
-	overlapsLock bool // another request has changed the session under the lock, since this one began
-	rotated      bool
-	refused      bool // an explicit save has failed
+	overtaken      bool // another request has changed the session, since this one began
+	overlapsLock   bool // it has done so under the lock
+	overlapsAction bool // an action has changed the session at or after that point, and is protected
+	rotated        bool
+	refused        bool // an explicit save has failed
 }
 
 func newRecorder(session Session, rule *ByAttribute, loaded State) *recorder {
@@ -142,18 +144,8 @@ func (r *run) checkMerge(request int, states []State) error {
 		return r.checkAfterRotation(session, writes, states)
 	}
 
-	uncontested := maps.Clone(writes)
-	maps.DeleteFunc(uncontested, func(name, _ string) bool {
-		return session.read[name] && r.latest[name] != session.snapshot[name]
-	})
-	kept := writes
-	if session.overlapsLock && len(uncontested) < len(writes) {
-		// Only a page keeps its other writes. An explicit save that does not know the response counts as an action.
-		kept = uncontested
-		isPage := r.Requests[request].Method == http.MethodGet && r.Requests[request].Status == http.StatusOK
-		if !isPage || session.refused {
-			kept = nil
-		}
+	kept, protected := r.protect(request, writes)
+	if protected {
 		r.result.Protected++
 	} else if !maps.Equal(r.latest.with(writes), onRedis) {
 		r.result.Skipped++
@@ -169,12 +161,45 @@ func (r *run) checkMerge(request int, states []State) error {
 			session.noteRead(name)
 		}
 	}
-	if r.Requests[request].Locked && !maps.Equal(want, r.latest) {
-		for _, other := range r.recorders {
-			other.overlapsLock = true
-		}
+	if !maps.Equal(want, r.latest) {
+		r.noteChange(request)
 	}
 	return nil
+}
+
+// protect returns the writes that a request's save may apply, and whether a protected change has ruled out any.
+func (r *run) protect(request int, writes State) (kept State, protected bool) {
+	session, isAction := r.recorders[request], r.Requests[request].Method == http.MethodPost
+	redirects := r.Requests[request].Status != http.StatusOK
+	refused := session.refused // an explicit save that does not know the response counts as an action
+	kept = maps.Clone(writes)
+	for name, value := range writes {
+		if !session.read[name] || r.latest[name] == session.snapshot[name] {
+			continue
+		}
+		if session.overlapsLock {
+			delete(kept, name)
+			refused = refused || isAction || redirects
+		} else if session.overlapsAction && value != r.latest[name] {
+			delete(kept, name)
+			refused = refused || (isAction && value != session.snapshot[name])
+		}
+	}
+	protected = len(kept) < len(writes)
+	if protected && refused {
+		return nil, true
+	}
+	return kept, protected
+}
+
+// noteChange tells all requests that one has changed the session.
+func (r *run) noteChange(request int) {
+	byAction := r.Actions.Protected && r.Requests[request].Method == http.MethodPost
+	for index, other := range r.recorders {
+		other.overtaken = other.overtaken || index != request
+		other.overlapsLock = other.overlapsLock || r.Requests[request].Locked
+		other.overlapsAction = other.overlapsAction || (byAction && other.overtaken)
+	}
 }
 
 // checkAfterRotation is less exact, since only the store knows which ID a save has gone to. A new state must be a merge

@@ -12,6 +12,8 @@ type History struct {
 	Requests []Request
 	// Turns has indexes of Requests. A request has one turn to begin, one for each step, and one to end.
 	Turns []int
+
+	Actions Actions // says what a run demands for them
 }
 
 // There are few names and constants, so that requests often meet, and often write the value that is already there.

@@ -31,10 +31,13 @@ type Result struct {
 	Locked int // requests that changed the session under the lock, while another was in flight
 	Merged int // stored states that combine overlapping requests; a store that saves whole sessions has none
 
+	Refused int // actions whose response has not confirmed their save
+	Lost    int // saves that have dropped or overwritten an action's change; see [Actions]
+
 	// Only RunByAttribute counts these.
 	Skewed    int // stored states that no requests produce one at a time
 	Skipped   int // saves that differ from those on Redis, because they have left out an unchanged object
-	Protected int // saves that have lost to a change under the lock
+	Protected int // saves that have lost to an action's change, or to one under the lock
 }
 
 // Add adds the counts of another run.
@@ -42,6 +45,8 @@ func (r *Result) Add(other Result) {
 	r.Lone += other.Lone
 	r.Locked += other.Locked
 	r.Merged += other.Merged
+	r.Refused += other.Refused
+	r.Lost += other.Lost
 	r.Skewed += other.Skewed
 	r.Skipped += other.Skipped
 	r.Protected += other.Protected
@@ -55,7 +60,7 @@ func (h History) Run(store Store) (Result, error) {
 func (h History) newRun(store Store) *run {
 	return &run{
 		History: h, store: store, running: map[int]*handler{}, recorders: map[int]*recorder{},
-		stored: []State{h.Initial}, serial: h.Initial, latest: h.Initial,
+		stored: []State{h.Initial}, serial: h.Initial, latest: h.Initial, ledger: newLedger(),
 	}
 }
 
@@ -82,6 +87,7 @@ type run struct {
 	store   Store
 	begun   []int
 	running map[int]*handler
+	ledger  *ledger
 
 	byAttribute *ByAttribute      // nil if all states must be serial
 	recorders   map[int]*recorder // of the requests that have begun; only with byAttribute
@@ -150,6 +156,7 @@ func (r *run) begin(request int) {
 		r.serial = nil
 	}
 	r.begun = append(r.begun, request)
+	session = r.ledger.watch(request, session, r.latest)
 	if r.byAttribute != nil {
 		r.recorders[request] = newRecorder(session, r.byAttribute, r.latest)
 		session = r.recorders[request]
@@ -178,7 +185,10 @@ func (r *run) end(request int) error {
 		r.ended = slices.DeleteFunc(slices.Clone(r.begun), func(other int) bool { return r.running[other] != nil })
 		r.result.Locked += min(len(r.running), 1)
 	}
-	return r.check(request, states)
+	if err := r.check(request, states); err != nil {
+		return err
+	}
+	return r.checkResponse(request)
 }
 
 // checkLockedChange checks that the latest state follows from the last change under the lock.
@@ -215,6 +225,9 @@ func (r *run) check(request int, states []State) error {
 		}
 	}
 	if len(states) > 0 {
+		if err := r.checkOverwrite(request, states[0]); err != nil {
+			return err
+		}
 		r.latest = states[0]
 	}
 	return r.checkLockedChange()
