@@ -30,14 +30,14 @@ func TestFrameworksDoubleClick(t *testing.T) {
 		payments        map[string]int
 	}{
 		{"struts", stock, map[string]int{"POST /pay.action": 1, "GET /pay.action": 1}},
-		{"struts", "", map[string]int{"POST /pay.action": 2, "GET /pay.action": 2}},
+		{"struts", "", map[string]int{"POST /pay.action": 1, "GET /pay.action": 2}},
 		{"struts", "POST /", map[string]int{
 			"POST /pay.action": 1, "GET /pay.action": 2,
 			"POST /payByPost.action": 1, "post /payByPost.action": 1, "GET /payByPost.action": 0,
 		}},
-		{"struts", "/pay.action", map[string]int{"GET /pay.action": 1, "POST /pay": 2}},
+		{"struts", "/pay.action", map[string]int{"GET /pay.action": 1, "GET /pay": 2, "POST /pay": 1}},
 		{"webflow", stock, map[string]int{"POST /flows/booking": 1}},
-		{"webflow", "", map[string]int{"POST /flows/booking": 2}},
+		{"webflow", "", map[string]int{"POST /flows/booking": 1, "GET /flows/booking": 2}},
 		{"webflow", "POST /", map[string]int{"POST /flows/booking": 1, "GET /flows/booking": 2}},
 		{"webflow", "/flows", map[string]int{"POST /flows/booking": 1, "GET /flows/booking": 1}},
 	} {

@@ -28,26 +28,29 @@ type histories struct {
 	byAttribute *serialtest.ByAttribute // nil if all states must be serial
 }
 
-// Random handlers in random overlaps store only sessions that they could have produced one at a time.
+// Random handlers in random overlaps store only sessions that they could have produced one at a time. Unlike
+// on a stock store, no successful action loses a change.
 func testGeneratedHistories(t *testing.T, s *site, in integration, kind histories) {
-	got, _ := kind.run(t, s, in)
+	got := kind.run(t, s, in)
 	wantSome(t, "requests that ran alone", got.Lone, true)
 	wantSome(t, "locked changes that overlapped another request", got.Locked, kind.lockedForms)
 	wantSome(t, "merges", got.Merged, in.merges())
+	wantSome(t, "lost changes", got.Lost, in.stock())
 }
 
 // Spring Session stores exactly the sessions that it would on Redis, except for the unchanged object that is put back,
-// and for the lock. Under strict and across a rotation, it stores only serial ones, like all other integrations.
+// and for the changes of actions and under the lock. Under strict and across a rotation, it stores only serial ones,
+// like all other integrations.
 func testSpringSessionHistories(t *testing.T, s *site, in integration) {
 	rule := &serialtest.ByAttribute{SkipsUnchanged: true, DeleteReads: in.application.onWebFlux()}
 	t.Run("Generated", func(t *testing.T) {
-		got, statuses := histories{byAttribute: rule, without: []serialtest.Op{serialtest.Rotate}}.run(t, s, in)
+		got := histories{byAttribute: rule, without: []serialtest.Op{serialtest.Rotate}}.run(t, s, in)
 		wantSome(t, "states with write skew", got.Skewed, true)
-		wantSome(t, "refusals", statuses[http.StatusConflict], false)
+		wantSome(t, "saves that lost to an action's change", got.Protected, true)
 	})
 	t.Run("GeneratedWithLocks", func(t *testing.T) {
 		kind := histories{byAttribute: rule, without: []serialtest.Op{serialtest.Rotate}, lockedForms: true}
-		got, _ := kind.run(t, s, in)
+		got := kind.run(t, s, in)
 		wantSome(t, "saves that lost to a locked change", got.Protected, true)
 	})
 	t.Run("GeneratedWithSomeRotations", func(t *testing.T) { histories{byAttribute: rule}.run(t, s, in) })
@@ -72,8 +75,9 @@ func TestOverlapsSpringSessionOnRedis(t *testing.T) {
 				byAttribute: &serialtest.ByAttribute{},
 				without:     []serialtest.Op{serialtest.Rotate}, // beside which requests fail with 500
 			}
-			got, _ := kind.run(t, s, in)
+			got := kind.run(t, s, in)
 			wantSome(t, "states with write skew", got.Skewed, true)
+			wantSome(t, "lost changes", got.Lost, true)
 		})
 	}
 }
@@ -89,14 +93,15 @@ func wantSome(t *testing.T, what string, count int, want bool) {
 	}
 }
 
-// run runs the histories of all seeds. It returns their sums, and how many responses had each status.
-func (kind histories) run(t *testing.T, s *site, in integration) (total serialtest.Result, statuses map[int]int) {
-	statuses = map[int]int{}
+// run runs the histories of all seeds. It returns their sums, and logs how many responses had each status.
+func (kind histories) run(t *testing.T, s *site, in integration) (total serialtest.Result) {
+	statuses := map[int]int{}
 	failed := 0
 	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
 		store := &historyStore{sharesObjects: in.sharesObjects(), statuses: statuses, rotation: "rotate"}
 		store.user = fmt.Sprint(1 + seed%999)
 		store.emptyIsNone = in.onlyDict()
+		store.savesByFlush = in.sharesObjects() || in.application.Name == Jetty.Name
 		logsIn := seed%3 == 0 && !kind.noLogins
 		if logsIn {
 			store.rotation = "login"
@@ -111,7 +116,7 @@ func (kind histories) run(t *testing.T, s *site, in integration) (total serialte
 		total.Add(result)
 	}
 	t.Logf("%d of %d histories failed; %+v, responses %v", failed, *seeds, total, statuses)
-	return total, statuses
+	return total
 }
 
 func (kind histories) generate(seed uint64, in integration, logsIn bool) serialtest.History {
@@ -135,6 +140,7 @@ func (kind histories) generate(seed uint64, in integration, logsIn bool) serialt
 	if kind.rotations {
 		history = history.WithRotations(seed)
 	}
+	history.Actions = serialtest.Actions{Protected: !in.stock(), EmptyEnds: in.onlyDict()}
 	return history
 }
 
@@ -150,6 +156,7 @@ type historyStore struct {
 	browser       browser
 	sharesObjects bool
 	emptyIsNone   bool
+	savesByFlush  bool   // an explicit save sends the headers, so the response cannot report a later refusal
 	rotation      string // the command for a rotation
 	user          string
 
@@ -207,8 +214,17 @@ type historySession struct {
 	store   *historyStore
 	server  int
 	rotated bool
+	flushed bool
+	failed  bool              // its response is an error
 	waiting []*historySession // requests that end after this one
 }
+
+func (s *historySession) Save() bool {
+	s.flushed = s.store.savesByFlush
+	return s.remote.Save()
+}
+
+func (s *historySession) Succeeded() bool { return !s.failed && !s.refused && !s.flushed }
 
 func (s *historySession) Rotate() bool {
 	if !s.rotated {
@@ -237,7 +253,9 @@ func (s *historySession) End() {
 			want = append(want, 0) // Tomcat cuts the response, if it has sent the headers
 		}
 	}
-	s.store.statuses[s.finish().want(s.t, want...).status]++
+	status := s.finish().want(s.t, want...).status
+	s.store.statuses[status]++
+	s.failed = status != s.status
 	if writer == s {
 		s.store.writers[s.server] = nil
 	}

@@ -69,9 +69,13 @@ func (in integration) sharesObjects() bool {
 	return in.application.Name == Tomcat.Name || in.application.Name == Spring.Name
 }
 
-// start starts a site with two servers.
-func (in integration) start(t *testing.T) *site {
-	s := &site{application: in.application, mode: in.mode, env: []string{"SESSIONS=" + in.sessions}}
+// start starts a site with two servers, whose actions take no turns.
+func (in integration) start(t *testing.T) *site { return in.startSite(t, &site{noTurns: true}) }
+
+func (in integration) startSite(t *testing.T, s *site) *site {
+	s.application = in.application
+	s.mode = in.mode
+	s.env = []string{"SESSIONS=" + in.sessions}
 	if in.onRedis() {
 		s.env = append(s.env, "REDIS_URL=redis://"+testcluster.StartRedis(t).Address)
 	}
@@ -105,7 +109,7 @@ func TestOverlaps(t *testing.T) {
 				})
 			}
 
-			run("CartTotal", testCartTotal)
+			run("CartTotal", in.testCartTotal)
 			if !in.application.onSpringSession() { // which allows write skew, as on Redis; see TestSpringSession
 				run("PasswordReset", testPasswordReset)
 			}
@@ -156,26 +160,33 @@ func addToCart(r *remote, item string, price int) {
 }
 
 // Merging the members of the two carts would sell both items for the price of one.
-func testCartTotal(t *testing.T, s *site) {
+func (in integration) testCartTotal(t *testing.T, s *site) {
 	b := visitWithEmptyCart(t, s)
-	addAtOnce(b.at(0), b.at(1))
-	b.wantStored(serialtest.State{"cart": `{"pen":1}`, "total": "1"})
+	second := addAtOnce(b.at(0), b.at(1))
+	if in.stock() {
+		second.want(t, http.StatusOK)
+		b.wantStored(serialtest.State{"cart": `{"pen":1}`, "total": "1"})
+	} else {
+		second.want(t, http.StatusConflict)
+		b.wantStored(serialtest.State{"cart": `{"laptop":900}`, "total": "900"})
+	}
 }
 
 func testCartInOneJVM(t *testing.T, s *site) {
 	b := visitWithEmptyCart(t, s)
-	addAtOnce(b.at(0), b.at(0))
+	addAtOnce(b.at(0), b.at(0)).want(t, http.StatusOK)
 	b.wantStored(serialtest.State{"cart": `{"laptop":900,"pen":1}`, "total": "901"})
 }
 
-// addAtOnce adds an item in each tab. The second request has loaded the session before the first saves it.
-func addAtOnce(tab, otherTab browser) {
+// addAtOnce adds an item in each tab, and returns the second response. That request has loaded the session before the
+// first saves it.
+func addAtOnce(tab, otherTab browser) page {
 	first := tab.remotePost()
 	second := otherTab.remotePost()
 	addToCart(first, "laptop", 900)
 	first.finish().want(tab.t, http.StatusOK)
 	addToCart(second, "pen", 1)
-	second.finish().want(tab.t, http.StatusOK)
+	return second.finish()
 }
 
 func testSlowCartPage(t *testing.T, s *site) { showCartDuringAddition(t, s, func(*remote) {}) }

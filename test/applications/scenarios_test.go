@@ -70,7 +70,9 @@ func TestScenarios(t *testing.T) {
 	}
 	start := func(t *testing.T, application Application, mode string) *site {
 		defer takeCPU()()
-		return startSite(t, application, mode)
+		s := &site{application: application, mode: mode, noTurns: true}
+		s.start(t, s.startStore(t))
+		return s
 	}
 	all := []Application{Spring, Jetty, WebFlux, Tomcat, Django, Flask, Gevent, FastAPI, Express, Go}
 	for _, application := range all {
@@ -225,7 +227,7 @@ func testLogin(t *testing.T, s *site) {
 	slower := attacker.at(1).remotePost()
 	b = b.at(0).login(s.newUser())
 	b.do("PUT /app?name=address&value=home")
-	slow.finish().want(t, http.StatusOK) // its only change has lost the race, and is dropped
+	slow.finish().want(t, http.StatusConflict)
 	slower.Set("address", `"attacker"`)
 	slower.Set("cart", `"laptop"`)
 	slower.finish().want(t, http.StatusConflict)

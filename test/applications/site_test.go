@@ -20,8 +20,11 @@ import (
 	"klatch/internal/testkit/testcluster"
 )
 
-// strictHost is the host of a tenant that rejects conflicting writes, and a user's second login.
-const strictHost = "strict.test"
+// The hosts of two tenants whose actions take no turns, so that a test can step through overlapping ones.
+const (
+	overlapHost = "overlap.test"
+	strictHost  = "strict.test" // also rejects conflicting writes, and a user's second login
+)
 
 // javaOptions turns off the optimizing compiler, which does not pay off in a short run, and logs one line per record.
 const javaOptions = "JAVA_TOOL_OPTIONS=-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -Xmx256m " +
@@ -31,6 +34,7 @@ const javaOptions = "JAVA_TOOL_OPTIONS=-XX:TieredStopAtLevel=1 -XX:+UseSerialGC 
 type site struct {
 	application Application
 	mode        string
+	noTurns     bool // its actions overlap, as they do after a turn has been lost
 	url         string
 	servers     []*Server
 	env         []string // of the servers
@@ -56,6 +60,9 @@ func (s *site) start(t *testing.T, settings map[string]string) {
 		settings["session.mode"] = s.mode
 		settings["session.exclusive"] = "/locked/"
 		settings["session.lock-wait"] = "15s" // as in the clients
+	}
+	if s.noTurns {
+		settings["session.turns"] = "off"
 	}
 	token := s.startNodes(t, settings)
 	s.network = startNetwork(t, s.nodes)
@@ -137,7 +144,8 @@ func (s *site) startNodes(t *testing.T, settings map[string]string) (token strin
 		n.Start("--api-tokens", tokens)
 	}
 	s.nodes.WaitHealthy()
-	s.klatch(t, "tenant", "add", "strict", "--host", strictHost,
+	s.klatch(t, "tenant", "add", "overlap", "--host", overlapHost, "--set", "session.turns=off")
+	s.klatch(t, "tenant", "add", "strict", "--host", strictHost, "--set", "session.turns=off",
 		"--set", "session.conflict=strict", "--set", "session.per-user=1", "--set", "session.over-limit=refuse")
 	return token
 }
@@ -229,15 +237,17 @@ func (s *site) storeOperations(t *testing.T) int {
 	return int(sessions + testcluster.Metric(t, metrics, name, `kind="user"`))
 }
 
-// useStrictTenant moves the application to the tenant of strictHost, until the test ends.
-func (s *site) useStrictTenant(t *testing.T) {
+func (s *site) useStrictTenant(t *testing.T) { s.useTenant(t, strictHost) }
+
+// useTenant moves the application to the tenant of a host, until the test ends.
+func (s *site) useTenant(t *testing.T, host string) {
 	if s.embedsNodes() {
-		s.host = strictHost
+		s.host = host
 		t.Cleanup(func() { s.host = "" })
 		return
 	}
 	s.network.intercept(t, func(w http.ResponseWriter, r *http.Request, node http.Handler) {
-		r.Host = strictHost
+		r.Host = host
 		node.ServeHTTP(w, r)
 	})
 }

@@ -23,7 +23,7 @@ func TestSpringSession(t *testing.T) {
 			redis := testcluster.StartRedis(t)
 			onRedis := startAlone(t, SpringSessionOnRedis(stack), "REDIS_URL=redis://"+redis.Address)
 			node := testcluster.New(t, 1)[0]
-			node.Start("--store", testcluster.SQLite(t))
+			node.Start("--store", testcluster.SQLite(t), "--session.turns=off")
 			node.WaitReady()
 			onKlatch := startAlone(t, SpringSession(stack), "KLATCH_NODES=http://"+node.API)
 
