@@ -43,7 +43,6 @@ func BenchmarkLosses(b *testing.B) {
 		pairs := startPairs(b, bridge, store.env, applications.Express, djangoOnWSGI(), applications.Spring)
 		t := trial{b, "klatch", pairs, report}
 		t.races()
-		t.race("Same attribute, with a lock", klatchKeeps, atOnce("/locked/app", "x", "x"))
 		t.refresh("Token refresh, in a locked block", klatchKeeps, "/api?block=1", callsPerPage)
 		t.failovers(store)
 	})
@@ -77,7 +76,7 @@ func (t trial) races() {
 		u.increment(1, "/app", "x", 0)
 	})
 	t.race("Different attributes", klatchKeeps, atOnce("/app", "x", "y"))
-	t.race("Same attribute", anyMayLose, atOnce("/app", "x", "x"))
+	t.race("Same attribute", klatchKeeps, atOnce("/app", "x", "x"))
 	t.race("Control: logout after a slow request", control, func(u *user) {
 		u.slowRequest(0, func() {})
 		u.logOut(1)
