@@ -22,6 +22,7 @@
 //	POST   /logout                        logs out
 //	POST   /renew[?flush=1]               logs in again as the user that it has read, with flush in a new session
 //	any    /remote?id=ID&status=N         runs the test's commands on the session, also below /locked; see below
+//	POST   /remote/…                      does the same, and gives TestCasesWithTurns any number of routes
 //
 // Reading or changing a session that lacks "created" gives 404. Otherwise, the response is JSON:
 //
@@ -57,8 +58,9 @@
 //
 // # Remote handlers
 //
-// TestCases, TestOverlaps and TestSameAsStock, also part of make clients, write their handlers once for all frameworks,
-// and decide the order of their statements. TestCases runs the table in testdata/cases.txt, which describes its format.
+// TestCases, TestCasesWithTurns, TestOverlaps and TestSameAsStock, also part of make clients, write their handlers once
+// for all frameworks, and decide the order of their statements. TestCases runs the table in testdata/cases.txt, which
+// describes its format.
 //
 // The handler of /remote loads its session, and posts to GATE/remote/ID whether there is one: true or false. The
 // response is a command, whose result the handler posts in turn, until it gets an empty one. A result is JSON, or empty

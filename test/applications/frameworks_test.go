@@ -55,6 +55,19 @@ func TestFrameworks(t *testing.T) {
 	}
 }
 
+// TestFrameworksFacesTakeTurns submits forms in two tabs at once, without sticky routing and without locks. Each form
+// changes the one attribute in which Mojarra keeps all views.
+func TestFrameworksFacesTakeTurns(t *testing.T) {
+	b := startFramework(t, "non-sticky", framework{name: "mojarra"}.command).browser(t)
+	tabs := []view{openFaces(b.at(0)), openFaces(b.at(1))}
+	loadgen.Workload{Clients: len(tabs), Requests: 20, Do: func(i, n int) {
+		body, err := tabs[i](n)
+		if want := fmt.Sprintf("items: %d;", n+1); err != nil || !strings.Contains(body, want) {
+			t.Errorf("tab %d: %.300s, error %v, want %q", i, body, err, want)
+		}
+	}}.Run(t.Context())
+}
+
 // TestFrameworksLargeViews runs 200 different searches with results of 50 KB. Mojarra keeps the last 25 in one
 // attribute, which fits in a session only if it is compressed.
 func TestFrameworksLargeViews(t *testing.T) {

@@ -3,6 +3,7 @@
 package applications
 
 import (
+	"fmt"
 	"net/http"
 	"testing"
 
@@ -21,7 +22,11 @@ func TestSmokeApplications(t *testing.T) {
 			t.Run("ReadYourWrites", func(t *testing.T) { testReadYourWrites(t, s) })
 			t.Run("ChangesInPlace", func(t *testing.T) { testChangesInPlace(t, s) })
 			t.Run("Logout", func(t *testing.T) { testLogoutReachesAllServers(t, s) })
-			t.Run("Cases", func(t *testing.T) { runQuickCases(t, s) })
+			t.Run("Turns", func(t *testing.T) { testCartTakesTurns(t, s) })
+			t.Run("Cases", func(t *testing.T) {
+				s.useTenant(t, overlapHost)
+				runQuickCases(t, s)
+			})
 		})
 	}
 }
@@ -39,4 +44,20 @@ func testLogoutReachesAllServers(t *testing.T, s *site) {
 			return thief.clone().at(server).try("GET /app").status == http.StatusNotFound
 		})
 	}
+}
+
+// A double click never loses an item. If the machine stalls, the second click may come late, or the first may lose its
+// turn. So this tries until one click has waited for the other.
+func testCartTakesTurns(t *testing.T, s *site) {
+	testcluster.Eventually(t, func() error {
+		v := &shopper{browser: s.browser(t), in: integration{application: s.application, mode: s.mode}}
+		waits, _ := v.waits(func() { v.addAtOnce("cart", 1, 2) })
+		if v.lost > 0 {
+			t.Fatalf("got %v, want no loss", v.outcome)
+		}
+		if waits == 0 || v.refused > 0 {
+			return fmt.Errorf("got %d waits and %v, want a wait and no refusal", waits, v.outcome)
+		}
+		return nil
+	})
 }

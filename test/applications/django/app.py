@@ -172,7 +172,7 @@ urlpatterns = [
     path("logout", logout),
     path("style.css", lambda request: HttpResponse()),
     path("renew", renew),
-    re_path(r"^(?:locked/)?remote$", remote),
+    re_path(r"^(?:locked/)?remote(?:/.+)?$", remote),
     path("tokens", lambda request: HttpResponse(oauth.expire_tokens(request.session, request.GET))),
     re_path(r"^(?:locked/)?api$", call_api),
     path("cache/", include("cache_routes")),

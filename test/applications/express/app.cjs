@@ -130,7 +130,7 @@ app.put("{/locked}/list", route(append));
 app.put("{/locked}/object", route(setMember));
 app.put("/tokens", expireTokens);
 app.all("{/locked}/api", stamp, callApi);
-app.all("{/locked}/remote", async (req, res) => {
+app.all("{/locked}/remote{/*route}", async (req, res) => {
   await runCommands(req);
   res.status(Number(req.query.status)).location("/app").send("done");
 });

@@ -109,7 +109,8 @@ def user_name():
 
 @app.route("/remote", methods=["GET", "POST"])
 @app.route("/locked/remote", methods=["GET", "POST"])
-def remote():
+@app.post("/remote/<path:route>")
+def remote(route=None):
     own_session = session._get_current_object()  # the proxy works only on the request's thread
 
     def save():

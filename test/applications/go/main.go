@@ -44,6 +44,7 @@ func main() {
 	pages.HandleFunc("POST /renew", renew)
 	remote := remoteHandler(node.Sessions())
 	pages.Handle("/remote", remote)
+	pages.Handle("/remote/", remote)
 	pages.Handle("/locked/remote", remote)
 	pages.Handle("PUT /tokens", change(expireToken))
 	pages.Handle("/api", stamp(callAPI))

@@ -48,7 +48,7 @@ public class BootApplication {
     new Exchange(request, response).renewSession().setAttribute(Remote.CONTEXT, context);
   }
 
-  @RequestMapping({"/remote", "/locked/remote"})
+  @RequestMapping({"/remote/**", "/locked/remote"})
   void remote(HttpServletRequest request, HttpServletResponse response) throws Exception {
     new Remote(request, response) {
       @Override

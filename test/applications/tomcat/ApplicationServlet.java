@@ -12,7 +12,7 @@ public class ApplicationServlet extends HttpServlet {
   @Override
   protected void service(HttpServletRequest request, HttpServletResponse response)
       throws IOException, ServletException {
-    switch (request.getServletPath()) {
+    switch (request.getServletPath().replaceFirst("^/remote/.*", "/remote")) {
       case "/readyz", "/style.css" -> {}
       case "/login" -> {
         request.getSession();

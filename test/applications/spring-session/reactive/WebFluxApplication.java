@@ -36,7 +36,7 @@ public class WebFluxApplication {
     return Mono.<Void>empty().publishOn(Schedulers.single());
   }
 
-  @RequestMapping({"/app", "/list", "/object", "/remote", "/renew"})
+  @RequestMapping({"/app", "/list", "/object", "/remote/**", "/renew"})
   Mono<Void> serve(ServerWebExchange exchange) {
     return handle(exchange).flatMap(result -> respond(exchange, result));
   }
@@ -62,7 +62,7 @@ public class WebFluxApplication {
             session.save().block();
           }
         };
-    switch (request.getRequestURI()) {
+    switch (request.getRequestURI().replaceFirst("^/remote/.*", "/remote")) {
       case "/remote", "/locked/remote" ->
           new Remote(request, response) {
             @Override
