@@ -35,6 +35,6 @@ func main() {
 		}
 		fmt.Fprintf(w, "visit %d\n", session.Values["visits"])
 	})
-	server := http.Server{Addr: ":8080", ReadTimeout: 10 * time.Second}
+	server := http.Server{Addr: ":8080", Handler: node.Middleware(http.DefaultServeMux), ReadTimeout: 10 * time.Second}
 	log.Fatal(server.ListenAndServe())
 }

@@ -32,6 +32,7 @@ func main() {
 	mux.HandleFunc("/get", func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, sessions.GetString(r.Context(), "message"))
 	})
-	server := http.Server{Addr: ":8080", Handler: sessions.LoadAndSave(mux), ReadTimeout: 10 * time.Second}
+	handler := node.Middleware(sessions.LoadAndSave(mux)) // so that a session's POSTs take turns
+	server := http.Server{Addr: ":8080", Handler: handler, ReadTimeout: 10 * time.Second}
 	log.Fatal(server.ListenAndServe())
 }

@@ -81,6 +81,9 @@ func (c *Call) loadAfterWait(a *sessiondb.Action, load sessiondb.LoadOptions) *s
 		return nil
 	}
 	load.After = max(load.After, a.Wait(c.Context(), s, false))
+	if a.Ticket() == "" { // the owner may have failed before it could name the last saved version
+		load.Level = sessiondb.Latest
+	}
 	if s, err = c.sessions.Load(c.Context(), c.id, load); !a.Accepts(s, err) {
 		return nil
 	}

@@ -19,7 +19,6 @@ import (
 	"strings"
 
 	"klatch/internal/sessiondb/races"
-	"klatch/proto"
 )
 
 // IsAction reports whether a request with the given method is an action.
@@ -52,9 +51,6 @@ type Action struct {
 	// shape stands for the paths that differ from this one only between the first and the last segment. SockJS puts
 	// random words there, which look like a new route each time. It is zero for a shorter path.
 	shape uint64
-	// saved is the version of the action's last real change. Notices can overtake each other, so the one that ends the
-	// turn repeats it. The owner would otherwise let all waiters go on together, as after a query.
-	saved proto.Version
 }
 
 // New returns the action of a request.

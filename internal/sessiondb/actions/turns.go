@@ -46,7 +46,8 @@ type Turns struct {
 // NewTurns returns a node's Turns. The caller must close it.
 func NewTurns(opts Options) *Turns {
 	return &Turns{
-		opts: opts, routes: routes{lru: newLRU(maxRoutes)}, queues: newQueues(), notices: make(chan struct{}, maxNotices),
+		opts: opts, routes: routes{lru: newLRU(maxRoutes)}, queues: newQueues(),
+		notices: make(chan struct{}, maxNotices),
 	}
 }
 
@@ -131,9 +132,8 @@ type Change struct {
 // saves explicitly often goes on with something slow, for which the next action need not wait.
 func (t *Turns) Changed(a *Action, c Change) {
 	known := t.routes.update(a, func(h *habits) { h.addChange(c.Attributes, c.Again) })
-	a.saved = c.Version
 	if c.Last || !known.maySaveAgain() {
-		t.Return(a)
+		t.end(a, c.Version)
 	} else {
 		t.tell(a, notice{Version: c.Version})
 	}
@@ -146,27 +146,37 @@ func (t *Turns) Lost(a *Action) {
 }
 
 // Return ends an action's turn, if it holds one. It does not wait for the owner.
-func (t *Turns) Return(a *Action) {
+func (t *Turns) Return(a *Action) { t.end(a, 0) }
+
+func (t *Turns) end(a *Action, saved proto.Version) {
 	if a.Owner != "" {
 		known := t.routes.update(a, (*habits).addRequest)
-		t.tell(a, notice{Version: a.saved, Ends: true, MostlyChanges: known.mostlyChanges()})
+		t.tell(a, notice{Version: saved, Ends: true, MostlyChanges: known.mostlyChanges()})
 	}
 }
 
 // tell sends a notice to the owner of an action's turn, if it holds one.
+//
+// It waits for the owner unless the notice ends the turn. If the end overtook the notice of a save, the owner would let
+// all waiters go on together, as after a query.
 func (t *Turns) tell(a *Action, n notice) {
 	owner := a.Owner
 	if n.Ends {
 		a.Owner = ""
 	}
 	n.Session, n.ID, n.Route = a.session, a.id, a.route
+	send := func(ctx context.Context) {
+		_, _ = cluster.Call(ctx, t.opts.Peers, owner, noteMethod, n) // see maxNotices
+	}
 	switch {
-	case owner == "":
 	case owner == t.opts.Node:
 		_, _ = t.queues.note(context.Background(), n) // never fails
-	case t.opts.Peers != nil:
-		t.tasks.Try(t.notices, noticeTimeout, func(ctx context.Context) {
-			_, _ = cluster.Call(ctx, t.opts.Peers, owner, noteMethod, n) // see maxNotices
-		})
+	case owner == "" || t.opts.Peers == nil:
+	case n.Ends:
+		t.tasks.Try(t.notices, noticeTimeout, send)
+	default:
+		ctx, cancel := context.WithTimeout(context.Background(), ackTimeout)
+		defer cancel()
+		send(ctx)
 	}
 }

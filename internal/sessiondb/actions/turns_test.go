@@ -21,6 +21,7 @@ type site struct {
 	nodes   []*Turns
 	muxes   []cluster.Mux
 	frozen  [3]atomic.Bool
+	delay   atomic.Int64 // of the next call
 	calls   atomic.Int64
 	ids     atomic.Int64
 	version atomic.Uint64
@@ -49,6 +50,7 @@ func (s *site) Members() (members []cluster.Member) {
 
 func (s *site) Invoke(ctx context.Context, member string, m cluster.MethodSpec, body []byte) ([]byte, error) {
 	s.calls.Add(1)
+	time.Sleep(time.Duration(s.delay.Swap(0)))
 	i, _ := strconv.Atoi(member)
 	if s.frozen[i].Load() {
 		time.Sleep(m.AckTimeout)
@@ -322,6 +324,20 @@ func TestExplicitSaveEndsTheTurnUnlessTheRouteSavesAgain(t *testing.T) {
 				t.Errorf("request %d of a route that saves twice has ended its turn at the first save", i)
 			}
 		}
+	})
+}
+
+func TestEndOfATurnDoesNotOvertakeItsSave(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		node, a := s.nodes[(s.owner()+1)%3], s.action(upload.path)
+		node.Take(t.Context(), a, ann, false)
+		go func() {
+			time.Sleep(quarter - time.Millisecond)
+			s.delay.Store(int64(time.Millisecond))
+			node.Changed(a, Change{Attributes: WholeSession, Version: 1})
+			node.Return(a)
+		}()
+		wantWaits(t, "", s.burst(upload, upload), 0.25, 0.5)
 	})
 }
 

@@ -12,8 +12,8 @@ import (
 // An operator demotes Ann, and marks her session. Her next page removes the mark with one save, and stores her new
 // roles with a second. If the second were dropped because of what the page has read, she would stay administrator.
 //
-// So a save merges whatever its request has read. That allows write skew, as those stores do. Only a locked change and an
-// action's real change are protected, and as in other frameworks, only from a request that has read the attribute's
+// So a save merges whatever its request has read. That allows write skew, as those stores do. Only a locked change and
+// an action's real change are protected, and as in other frameworks, only from a request that has read the attribute's
 // older value. A filter may stamp the time on each request while one of them refreshes a token under the lock. That
 // must not fail the others.
 

@@ -23,7 +23,7 @@ func TestStampsDifferReally(t *testing.T) {
 		{`"2027-01-15T07:59:00.123456"`, `"2027-01-15 08:00:00.000001+00:00"`, false},
 		{`{" d":"Fri, 15 Jan 2027 07:59:00 GMT"}`, `{" d":"Fri, 15 Jan 2027 08:00:00 GMT"}`, false},
 		{token, other, false},
-		{`{"a":` + token + `,"expires_in":3599,"scope":[1]}`, `{"scope":[1],"expires_in":3600,"a":` + other + `}`, false},
+		{`{"a":` + token + `,"expires_in":3599,"s":[1]}`, `{"s":[1],"expires_in":3600,"a":` + other + `}`, false},
 		{`"{\"seen\": 1799999990}"`, `"{\"seen\": 1800000000}"`, false},
 		{`[1]`, `[1]`, false},
 

@@ -105,8 +105,10 @@ func (r Rules) validateSave(req *Proposal, made edit, records Chain) (Verdict, e
 		return v, c.refusal(attribute)
 	case !req.completesLogin(own) && c.mayDrop(req):
 		c.drop(&v)
-	case !req.completesLogin(own) && req.Action && c.undoesAnyAction() && c.mayYield(req):
-		c.drop(&v) // a query has shown the cart and stamped the time, while another action has filled the cart
+	case !req.completesLogin(own) && req.Action && req.Response.Status != 0 && c.undoesAnyAction() && c.mayYield(req):
+		// A query has shown the cart and stamped the time, while another action has filled the cart. An explicit save
+		// is refused instead, because its handler may have replaced a one-time token before a payment.
+		c.drop(&v)
 	default:
 		return v, c.refusal(attribute)
 	}
