@@ -60,6 +60,29 @@ final class Attempts {
         throw KlatchException.logged(503, "No klatch node is available. " + lastFailure);
     }
 
+    /**
+     * Makes a single attempt, and returns null if that gets no reply.
+     *
+     * @param waitNanos how long the node may hold the call. Unless it is 0, the call goes into the lane of lock waits,
+     *     and is skipped if that lane is full.
+     */
+    Reply runOnce(long waitNanos) {
+        Address address = Address.best(client.addresses.usable(), call.affinity());
+        if (address == null || client.isClosed()) {
+            return null;
+        }
+        try {
+            if (waitNanos == 0) {
+                return send(address);
+            }
+            var request = call.request(address.endpoint, client.authorization, 0);
+            return address.waiting.trySend(request, client.timing.attempt, waitNanos);
+        } catch (IOException e) {
+            blame(address, e.getMessage());
+            return null;
+        }
+    }
+
     boolean hasTimedOut() {
         return System.nanoTime() - deadline >= 0;
     }

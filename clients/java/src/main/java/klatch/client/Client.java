@@ -21,6 +21,9 @@ public class Client implements ClientHealth, AutoCloseable {
      */
     private static final long PARTIAL_NANOS = TimeUnit.MINUTES.toNanos(1);
 
+    /** A node lets an action wait for its turn for eight seconds, and may need another to ask the turn's owner. */
+    private static final long TURN_WAIT_NANOS = TimeUnit.SECONDS.toNanos(9);
+
     /** Finds the trace that a call continues. The integration starts it, with the application's class loader. */
     public final Tracing tracing;
 
@@ -73,9 +76,7 @@ public class Client implements ClientHealth, AutoCloseable {
         }
         calls.increment();
         requireOneCluster(call);
-        call.header("Klatch-Application", application);
-        tracing.current().addTo(call);
-        var attempts = new Attempts(this, call);
+        Attempts attempts = begin(call);
         Reply reply;
         try {
             reply = attempts.run();
@@ -95,6 +96,28 @@ public class Client implements ClientHealth, AutoCloseable {
         }
         log.callSucceeded();
         return reply;
+    }
+
+    /**
+     * Sends a load that the node holds until the action has its turn. It makes one attempt, and returns null if that
+     * fails, or if too many calls are waiting.
+     */
+    public Reply awaitTurn(Call load) {
+        calls.increment();
+        return begin(load).runOnce(TURN_WAIT_NANOS);
+    }
+
+    /** Starts one attempt of a call whose failure does no harm, and returns at once. */
+    public void sendInBackground(Call call) {
+        calls.increment();
+        Attempts attempts = begin(call);
+        background.run(call, () -> attempts.runOnce(0));
+    }
+
+    private Attempts begin(Call call) {
+        call.header("Klatch-Application", application);
+        tracing.current().addTo(call);
+        return new Attempts(this, call);
     }
 
     private void requireOneCluster(Call call) {

@@ -13,9 +13,9 @@ import klatch.client.ConnectionPool.Purpose;
 import org.apache.hc.core5.http.ClassicHttpRequest;
 
 /**
- * Sends one kind of request to one address: probes, ordinary attempts, or attempts that wait for a lock. Each kind has
- * its own limit on requests in flight, so that one cannot crowd out another. A timeout throws InterruptedIOException.
- * It is thread-safe.
+ * Sends one kind of request to one address: probes, ordinary attempts, or attempts that wait for a lock or a turn. Each
+ * kind has its own limit on requests in flight, so that one cannot crowd out another. A timeout throws
+ * InterruptedIOException. It is thread-safe.
  */
 final class Lane {
     private final ConnectionPool pool;

@@ -33,6 +33,7 @@ public final class Reply {
     private final String proof;
     private final String receipt;
     private final String etag;
+    private final String turn;
     private final Map<String, Object> json;
     /** Whether the status is 2xx, but the body is not klatch's JSON, as with a proxy's maintenance page. */
     private final boolean lacksJson;
@@ -45,6 +46,7 @@ public final class Reply {
         node = header(response, "Klatch-Node");
         proof = header(response, "Klatch-Proof");
         etag = header(response, "ETag");
+        turn = header(response, "Klatch-Turn");
         receipt = header(response, "Klatch-Receipt");
         byte[] body = response.getEntity() == null
                 ? new byte[0]
@@ -66,6 +68,7 @@ public final class Reply {
         proof = null;
         receipt = null;
         etag = null;
+        turn = null;
         lacksJson = false;
         trailer = ByteBuffer.allocate(0);
     }
@@ -118,6 +121,10 @@ public final class Reply {
 
     public String etag() {
         return etag;
+    }
+
+    public String turn() {
+        return turn;
     }
 
     public String receipt() {

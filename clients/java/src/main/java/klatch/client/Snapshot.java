@@ -112,6 +112,14 @@ public final class Snapshot {
         return this;
     }
 
+    /** Names the save's writes that merely replace a time or a token, which the node cannot see in serialized values. */
+    public Snapshot withStamps(Collection<String> names) {
+        if (!names.isEmpty()) {
+            fields.put("stamps", names);
+        }
+        return this;
+    }
+
     /** Asks the node to validate the save, and to write nothing. The call must have the lock. */
     public Snapshot dryRun() {
         fields.put("dryRun", true);

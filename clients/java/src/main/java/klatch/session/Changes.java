@@ -8,6 +8,9 @@ public interface Changes {
     /** Returns the write, or null if there is nothing to save. Its snapshot has the attributes only "withContent". */
     Write prepare(boolean withContent);
 
+    /** Shows the attributes that the prepared write changes to "stamps". */
+    void findStamps(Stamps stamps);
+
     /** Records a write that the node has accepted, even if it has {@linkplain Reply#isDropped dropped} changes. */
     void accept(Write write, Reply reply);
 

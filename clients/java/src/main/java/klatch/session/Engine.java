@@ -63,6 +63,10 @@ public final class Engine {
         log.write(e.isLogged() ? Level.DEBUG : Level.WARNING, e.getMessage(), e.getCause());
     }
 
+    Client client() {
+        return client.get();
+    }
+
     Reply send(Call call) {
         return client.get().send(call);
     }

@@ -1,6 +1,7 @@
 package klatch.session;
 
 import java.util.function.Predicate;
+import java.util.stream.Stream;
 import klatch.client.Call;
 import klatch.client.KlatchException;
 import klatch.client.Reply;
@@ -9,8 +10,8 @@ import klatch.common.Revision;
 
 /**
  * Talks to the nodes about one session, for one request: it loads, locks, saves and ends the session, and judges the
- * replies. docs/reference/clients.md has the protocol, under "Saving" and "Locking". The attributes and the framework's
- * rules stay with the adapter. The methods block, and throw KlatchException if the request must fail.
+ * replies. docs/reference/clients.md has the protocol, under "Saving", "Turns" and "Locking". The attributes and the
+ * framework's rules stay with the adapter. The methods block, and throw KlatchException if the request must fail.
  */
 public final class RemoteSession {
     /** How a save has ended, if it does not fail its request. */
@@ -59,7 +60,8 @@ public final class RemoteSession {
     }
 
     /**
-     * Reads the session, and reports whether it exists. It does not exist under an ID that a login has replaced.
+     * Reads the session, and reports whether it exists. It does not exist under an ID that a login has replaced. An
+     * action first waits for its turn, unless it takes the lock.
      *
      * @param after the oldest version that the node may return, such as that of the browser's last write, or 0
      * @param cached the version that the adapter already has, or 0
@@ -67,7 +69,9 @@ public final class RemoteSession {
      * @param show gets the session unless it has the cached version, and reports whether it still exists
      */
     public boolean load(Key key, long after, long cached, Runnable onOverdue, Predicate<Revision> show) {
-        Reply reply = onOverdue == null ? read(key, after, cached) : requestLock(key, after);
+        // A stream that loads its session after its headers would keep the turn until it ends.
+        boolean takesTurn = request.turn.begin(engine, key) && !request.isCommitted();
+        Reply reply = onOverdue == null ? read(key, after, cached, takesTurn) : requestLock(key, after);
         if (isMissing(reply)) {
             return false;
         }
@@ -82,10 +86,21 @@ public final class RemoteSession {
         return true;
     }
 
-    private Reply read(Key key, long after, long cached) {
+    private Reply read(Key key, long after, long cached, boolean takesTurn) {
         Call call = request.isRequest() ? callTo(key, "GET", "") : inspection(key, "");
-        return send(call.header("If-None-Match", cached == 0 ? null : "\"" + cached + "\"")
-                .after(after));
+        call.header("If-None-Match", cached == 0 ? null : "\"" + cached + "\"").after(after);
+        return takesTurn ? readInTurn(call) : send(call);
+    }
+
+    private Reply readInTurn(Call call) {
+        Turn turn = request.turn;
+        Reply first = send(turn.name(call));
+        turn.update(first);
+        if (isMissing(first)) {
+            turn.giveBack();
+            return first;
+        }
+        return Turn.isBusy(first) ? turn.await(call, first) : first;
     }
 
     private boolean isMissing(Reply reply) {
@@ -208,9 +223,42 @@ public final class RemoteSession {
         Write write = changes.prepare(withContent);
         if (write != null) {
             boolean outdated = write.needsContent && !withContent;
-            write.outcome = outdated ? Outcome.OUTDATED : judge(changes, write, send(write), withContent);
+            write.outcome = outdated
+                    ? Outcome.OUTDATED
+                    : judge(changes, write, sendChanges(changes, write, withContent), withContent);
         }
         return write;
+    }
+
+    private Reply sendChanges(Changes changes, Write write, boolean withContent) {
+        Turn author = Stream.concat(Stream.of(request), write.carried.stream())
+                .map(candidate -> candidate.turn)
+                .filter(turn -> turn.isFor(write.storedKey))
+                .findFirst()
+                .orElse(null);
+        // A page's stamps matter only in a race.
+        if (write.storedKey != null && write.snapshot != null && (author != null || withContent)) {
+            var stamps = new Stamps(withContent);
+            changes.findStamps(stamps);
+            write.snapshot.withStamps(stamps.names);
+        }
+        Call call = callFor(write);
+        if (author == null || request.turn.isFor(write.storedKey)) {
+            return sendWrite(call, write.storedKey);
+        }
+        // Another request's ticket stays with that request, which may have more to change.
+        return send(author.name(call));
+    }
+
+    /** Sends a save or a deletion. If the request is an action of that session, the call may end its turn. */
+    private Reply sendWrite(Call call, Key key) {
+        Turn turn = request.turn;
+        if (!turn.isFor(key)) {
+            return send(call);
+        }
+        Reply reply = send(turn.addTo(call));
+        turn.update(reply);
+        return reply;
     }
 
     private Outcome judge(Changes changes, Write write, Reply reply, boolean withContent) {
@@ -324,7 +372,7 @@ public final class RemoteSession {
         if (confirms) {
             query += handled ? "&confirm" : "?confirm";
         }
-        Reply reply = send(callTo(key, "DELETE", query).logout());
+        Reply reply = sendWrite(callTo(key, "DELETE", query).logout(), key);
         credentials.deletedKey = key;
         if (!reply.isGone()) {
             reply.orThrow();
@@ -341,8 +389,12 @@ public final class RemoteSession {
     }
 
     private Reply send(Write write) {
+        return send(callFor(write));
+    }
+
+    private Call callFor(Write write) {
         ClusterLock held = lock;
-        return send(write.toCall(request, held == null ? null : held.token));
+        return write.toCall(request, held == null ? null : held.token);
     }
 
     private Reply send(Call call) {

@@ -11,9 +11,16 @@ import klatch.client.Snapshot;
 public class WebRequest {
     public final Credentials credentials = new Credentials();
 
+    final Turn turn = new Turn(this);
+
     /** Returns the request's method, or null outside requests. */
     public String method() {
         return null;
+    }
+
+    /** Returns the request's path within the application, without the query. */
+    public String path() {
+        return "";
     }
 
     public final boolean isRequest() {
@@ -38,5 +45,23 @@ public class WebRequest {
     /** Makes a call that waits for another request. If too many requests are waiting, it returns the refusal. */
     public Reply await(Supplier<Reply> call, Reply refusal) {
         return call.get();
+    }
+
+    /** Makes a call that waits for the request's turn. If too many requests are waiting, it returns null at once. */
+    public Reply awaitTurn(Supplier<Reply> call) {
+        return call.get();
+    }
+
+    /** Notes that the response is about to start or end, so that the next save also ends the request's turn. */
+    public final void beforeResponse() {
+        turn.responding = true;
+    }
+
+    /**
+     * Lets the session's next action go on. Call it after the save that {@link #beforeResponse} has announced, and
+     * when the request ends, however it ends. It does not block.
+     */
+    public final void endTurn() {
+        turn.end();
     }
 }

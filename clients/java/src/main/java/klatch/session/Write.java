@@ -1,6 +1,7 @@
 package klatch.session;
 
 import java.util.HashMap;
+import java.util.List;
 import java.util.Map;
 import java.util.StringJoiner;
 import klatch.client.Call;
@@ -38,6 +39,12 @@ public class Write {
      * gets no version cookie for that write, so her next request could otherwise read the older state on another node.
      */
     public boolean confirms;
+
+    /**
+     * The other requests whose changes the write may include. On Tomcat, a page can save the cart to which a running
+     * action has just added. The action then has nothing left to save, so the page's save must name the action.
+     */
+    public List<WebRequest> carried = List.of();
 
     RemoteSession.Outcome outcome;
     /** Whether the stored session has a listener after the call. */

@@ -116,7 +116,7 @@ final class Decoder {
      * Decodes a stored value, and returns the result by attribute name. A {@link Group} yields several values. The map
      * is empty if decoding fails, as when a class has changed, or the serial filter rejects it.
      */
-    private Map<String, Object> decode(String name, Object stored) {
+    Map<String, Object> decode(String name, Object stored) {
         try {
             if (stored instanceof Group) {
                 return deserialize(((Group) stored).names, ((Group) stored).bytes);

@@ -307,6 +307,11 @@ final class Exchange extends WebRequest implements AsyncListener {
     }
 
     @Override
+    public String path() {
+        return path;
+    }
+
+    @Override
     public Snapshot describe(Snapshot snapshot) {
         String route = closed || isRecycled() ? path : Requests.routeOf(request, path);
         return snapshot.withRequest(manager.framework, method(), route);
@@ -320,6 +325,11 @@ final class Exchange extends WebRequest implements AsyncListener {
     @Override
     public Reply await(Supplier<Reply> call, Reply refusal) {
         return manager.lockWaiters.await(request.getConnector(), call, refusal);
+    }
+
+    @Override
+    public Reply awaitTurn(Supplier<Reply> call) {
+        return manager.lockWaiters.awaitTurn(request.getConnector(), call);
     }
 
     int status() {
@@ -422,7 +432,10 @@ final class Exchange extends WebRequest implements AsyncListener {
 
     private void beforeSending() {
         save(false);
-        if (failure != null) {
+        if (failure == null) {
+            endTurn();
+        } else {
+            // The turn lasts until the request ends, which discards its changes to the shared objects.
             blocks.whenIdle(this::abandonLock);
         }
         if (failure != null && response.isCommitted()) {
@@ -445,6 +458,7 @@ final class Exchange extends WebRequest implements AsyncListener {
         if (failure != null) {
             return;
         }
+        beforeResponse();
         Exchange outer = current();
         setCurrent(this);
         try {
@@ -572,6 +586,7 @@ final class Exchange extends WebRequest implements AsyncListener {
             if (!finished.getAndSet(true) && stored != null) {
                 closed = true;
                 blocks.whenIdle(() -> closeSession(true));
+                endTurn();
             }
         }
     }
@@ -621,6 +636,7 @@ final class Exchange extends WebRequest implements AsyncListener {
                 stored.touchIfSlow();
             }
         }
+        endTurn();
         if (failure != null || !hasSession()) {
             // The access log will ask for the request's session, and that lookup could cost a call to klatch. Without a
             // requested ID, Tomcat skips the lookup.

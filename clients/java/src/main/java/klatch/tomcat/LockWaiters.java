@@ -9,7 +9,7 @@ import org.apache.tomcat.util.threads.ResizableExecutor;
 import org.apache.tomcat.util.threads.ThreadPoolExecutor;
 
 /**
- * Limits how many of an application's requests wait for locks at once. It is thread-safe.
+ * Limits how many of an application's requests wait for locks and turns at once. It is thread-safe.
  *
  * <p>A request occupies one of Tomcat's threads while it waits. A visitor could hold his session's lock with one slow
  * request, and send a few hundred more. The waiting requests would occupy all threads, so that nobody else would be
@@ -24,6 +24,7 @@ final class LockWaiters {
 
     private final KlatchManager manager;
     private final AtomicInteger count = new AtomicInteger();
+    private final AtomicInteger forTurns = new AtomicInteger();
     private final AtomicLong refusals = new AtomicLong();
 
     LockWaiters(KlatchManager manager) {
@@ -47,6 +48,18 @@ final class LockWaiters {
             manager.getContext().getLogger().warn(String.format(message, limit));
         }
         return refusal;
+    }
+
+    /**
+     * Makes a call that waits for a turn. It returns null if half of the workers are waiting for locks or turns. These
+     * waits do not count in {@link #await}, because a request that may not wait for its lock fails.
+     */
+    <T> T awaitTurn(Connector connector, Supplier<T> call) {
+        try {
+            return forTurns.incrementAndGet() + count.get() <= workersOf(connector) / 2 ? call.get() : null;
+        } finally {
+            forTurns.decrementAndGet();
+        }
     }
 
     /** Returns how many requests have not been allowed to wait so far. */

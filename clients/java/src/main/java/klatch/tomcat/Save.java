@@ -1,8 +1,11 @@
 package klatch.tomcat;
 
+import java.util.ArrayList;
 import java.util.List;
+import java.util.Objects;
 import java.util.Set;
 import java.util.function.Supplier;
+import java.util.stream.Collectors;
 import klatch.client.KlatchException;
 import klatch.client.Reply;
 import klatch.client.Snapshot;
@@ -10,6 +13,8 @@ import klatch.common.Names;
 import klatch.common.Revision;
 import klatch.session.Changes;
 import klatch.session.RemoteSession.Outcome;
+import klatch.session.Stamps;
+import klatch.session.WebRequest;
 import klatch.session.Write;
 import klatch.tomcat.View.LockState;
 import klatch.tomcat.View.Stage;
@@ -94,6 +99,10 @@ final class Save implements Changes {
                 return change;
             }
             change.snapshot = snapshot(withContent);
+            change.carried = view.otherWriters()
+                    .<WebRequest>map(writer -> writer.exchange)
+                    .filter(Objects::nonNull)
+                    .collect(Collectors.toList());
         }
         change.written = Revision.toWire(change.values);
         change.releases = releases;
@@ -133,6 +142,21 @@ final class Save implements Changes {
         snapshot.withContent(view.history.content(state, change), state.toWire(view.readsToValidate()))
                 .withStatus(view.stage() == Stage.ENTERING_BLOCK ? 200 : view.exchange.status());
         return yields && mayLose() ? snapshot.yielding() : snapshot;
+    }
+
+    @Override
+    public void findStamps(Stamps stamps) {
+        var changed = new ArrayList<Attribute>();
+        synchronized (session.lock) {
+            attributes.stream().filter(Attribute::sendsChange).forEach(attribute -> changed.add(attribute.copy()));
+        }
+        for (Attribute attribute : changed) {
+            Supplier<Object> previous = () -> session.klatch
+                    .decoder
+                    .decode(attribute.name, attribute.stored)
+                    .get(attribute.name);
+            stamps.examine(attribute.name, attribute.value, attribute.stored == Attribute.REMOVED ? null : previous);
+        }
     }
 
     @Override

@@ -35,7 +35,10 @@ import org.junit.jupiter.api.TestInfo;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 
-/** Runs $KLATCH_BINARY and two Tomcats, whose list of nodes includes a dead one. The tag "strict" selects that policy. */
+/**
+ * Runs $KLATCH_BINARY and two Tomcats, whose list of nodes includes a dead one. The tag "strict" selects that policy.
+ * Actions wait for their turns only with the tag "turns", because the other tests step through overlapping requests.
+ */
 @Timeout(120)
 abstract class ClusterFixture {
     static final String DEAD_NODE = "http://127.0.0.1:1";
@@ -84,6 +87,7 @@ abstract class ClusterFixture {
                 "--http=127.0.0.1:0",
                 "--admin=127.0.0.1:0",
                 "--session.conflict=" + (test.getTags().contains("strict") ? "strict" : "merge"),
+                "--session.turns=" + (test.getTags().contains("turns") ? "on" : "off"),
                 "--log.format=json");
         if (test.getTags().contains("quota")) {
             command.command().addAll(List.of("--quota.sessions=1MiB", "--session.first-idle=2s"));

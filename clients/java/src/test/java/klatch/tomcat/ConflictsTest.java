@@ -336,12 +336,13 @@ class ConflictsTest extends ClusterFixture {
 
     @Test
     void droppedPageConsumesALinkedFlashMessage() throws Exception {
+        String flash = "org.springframework.web.servlet.support.SessionFlashMapManager.FLASH_MAPS";
         browser.heldMethod = "GET";
-        browser.change(a, session -> session.setAttribute("flash", List.of(list(session))));
-        var page = browser.hold(a, READ_ACCOUNT, session -> session.removeAttribute("flash"));
+        browser.change(a, session -> session.setAttribute(flash, List.of(list(session))));
+        var page = browser.hold(a, READ_ACCOUNT, session -> session.removeAttribute(flash));
         browser.set(b, "account", "ann");
         assertEquals(200, page.call().status());
-        assertStored("flash", null);
+        assertStored(flash, null);
 
         var reader = browser.hold(a, ClusterFixture::list, IDLE);
         browser.change(b, session -> list(session).add(1));

@@ -11,6 +11,7 @@ import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletRequestWrapper;
 import jakarta.servlet.http.HttpSession;
 import java.io.IOException;
+import java.time.Instant;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
@@ -51,7 +52,7 @@ class LockedBlocksTest extends ClusterFixture {
         Server.Handler handler = (request, response) -> {
             HttpSession session = request.getSession();
             if (stamps) {
-                session.setAttribute("stamp", System.nanoTime());
+                session.setAttribute("stamp", Instant.now());
             }
             assertEquals(List.of(), list(session));
             allHaveRead.await();
@@ -73,13 +74,16 @@ class LockedBlocksTest extends ClusterFixture {
         }
     }
 
+    /** A number that is no time is a real change, which an action must not lose with a success. */
     @ParameterizedTest
-    @ValueSource(booleans = {true, false})
-    void stampedPostThatLoadsDuringAnothersBlockSucceeds(boolean sameServer) throws Exception {
+    @CsvSource({"true, true, 200", "false, true, 200", "true, false, 200", "false, false, 409"})
+    void stampedPostThatLoadsDuringAnothersBlockSucceeds(boolean sameServer, boolean isTime, int status)
+            throws Exception {
+        long stamp = isTime ? System.currentTimeMillis() : 1;
         var firstHasLocked = new CompletableFuture<Void>();
         var secondHasRead = new CompletableFuture<Void>();
         var first = Browser.inBackground(() -> browser.send("POST", a.url, (request, response) -> {
-            request.getSession().setAttribute("stamp", 1);
+            request.getSession().setAttribute("stamp", stamp);
             SessionLock.call(request, () -> {
                 firstHasLocked.complete(null);
                 secondHasRead.get();
@@ -88,15 +92,15 @@ class LockedBlocksTest extends ClusterFixture {
         }));
         firstHasLocked.get();
         var second = browser.send("POST", sameServer ? a.url : b.url, (request, response) -> {
-            request.getSession().setAttribute("stamp", 2);
+            request.getSession().setAttribute("stamp", stamp + 1);
             list(request.getSession());
             secondHasRead.complete(null);
             first.get();
             add(request, "second");
         });
         assertEquals(200, first.get().status());
-        assertEquals(200, second.status(), second.body());
-        assertEquals(List.of("first", "second"), browser.get(b, "list"));
+        assertEquals(status, second.status(), second.body());
+        assertEquals(status == 200 ? List.of("first", "second") : List.of("first"), browser.get(b, "list"));
     }
 
     @Test

@@ -254,8 +254,13 @@ abstract class SpringSessionFixture extends ClusterFixture {
                 Object old = session.get("role");
                 session.set("role", old instanceof List ? new ArrayList<>() : old);
             };
-            assertEquals(200, overlap("GET", reassign, other -> other.set("role", "admin"), session -> {}));
+            Step promote = other -> other.set("role", "admin");
+            Step promotingPage = session -> send(browser, "GET", "/", promote);
+            assertEquals(200, overlap("GET", reassign, other -> {}, promotingPage));
             assertEquals(value, read(browser, "role"));
+
+            assertEquals(200, overlap("GET", reassign, promote, session -> {}));
+            assertEquals("admin", read(browser, "role"), "a page must not undo an action");
         }
     }
 

@@ -10,6 +10,7 @@ import klatch.client.Reads;
 import klatch.common.Names;
 import klatch.common.Revision;
 import klatch.common.Values;
+import klatch.session.Stamps;
 import org.springframework.util.Assert;
 
 /**
@@ -257,6 +258,23 @@ final class Attributes {
         }
         entry.original = entry.value;
         entry.baseline = encoded;
+    }
+
+    /** Shows the values of these writes, which come from {@link #collectWrites}, to "stamps". */
+    synchronized void findStamps(Set<String> writes, Stamps stamps) {
+        entries.forEach((name, entry) -> {
+            if (writes.contains(name)) {
+                stamps.examine(name, entry.original, isStored(name) ? () -> storedValue(name) : null);
+            }
+        });
+    }
+
+    private Object storedValue(String name) {
+        try {
+            return codec.decode(name, storedForm(name));
+        } catch (Codec.UnreadableException e) {
+            return null; // the request is replacing a value that it could not have read
+        }
     }
 
     /** Records that the cluster has saved these writes, which become part of the request's snapshot. */

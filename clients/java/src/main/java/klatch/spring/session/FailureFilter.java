@@ -39,13 +39,20 @@ final class FailureFilter implements WebFilter, Ordered {
                 // could not turn a failed save into an error response.
                 .then(Mono.defer(response::setComplete))
                 .onErrorResume(error -> respond(exchange.getResponse(), visit, error))
+                .doOnSuccess(nothing -> visit.finish())
                 .doOnCancel(visit::canceled)
                 .contextWrite(context -> context.put(Visit.class, visit));
     }
 
     private static Mono<Void> respond(ServerHttpResponse response, ReactiveVisit visit, Throwable error) {
         visit.failIfCausedByKlatch(error);
-        if (visit.failure == null || response.isCommitted()) {
+        if (visit.failure == null && !response.isCommitted()) {
+            // WebFlux commits its error page after this filter, and saves the session then.
+            response.beforeCommit(() -> Mono.fromRunnable(visit::finish));
+            return Mono.error(error);
+        }
+        visit.finish();
+        if (response.isCommitted()) {
             return Mono.error(error);
         }
         visit.responding = true;

@@ -3,8 +3,10 @@ package klatch.spring.session;
 import java.time.Duration;
 import java.util.List;
 import java.util.Objects;
+import java.util.concurrent.CompletableFuture;
 import java.util.function.Supplier;
 import java.util.stream.Stream;
+import klatch.client.Reply;
 import klatch.client.Snapshot;
 import klatch.common.Key;
 import org.springframework.http.HttpCookie;
@@ -50,6 +52,8 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
      * changeSessionId, and that call is postponed. This field lets save postpone only the first call for each new key.
      */
     private volatile Key deferredKey;
+    /** The request's latest save. It goes on if the browser disconnects. */
+    private volatile CompletableFuture<Void> saving = CompletableFuture.completedFuture(null);
 
     ReactiveVisit(Sessions sessions, Workers workers, ServerWebExchange exchange) {
         super(sessions);
@@ -70,7 +74,7 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
         Mono<WebSession> opened = manager.getSession(with(new ServerHttpResponseDecorator(response) {
             @Override
             public void beforeCommit(Supplier<? extends Mono<Void>> save) {
-                super.beforeCommit(() -> Mono.defer(() -> commit(save, ids)));
+                super.beforeCommit(() -> Mono.defer(() -> commit(save, ids)).doFinally(signal -> finish()));
             }
         }));
         return opened.map(springSession -> new WriteAwareWebSession(springSession, session));
@@ -84,6 +88,7 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
         status = response.getStatusCode() == null
                 ? 200
                 : response.getStatusCode().value();
+        beforeResponse();
         return save.get().doOnError(this::failIfCausedByKlatch).then(Mono.fromRunnable(() -> {
             ids.send();
             sendVersion(ids.resolver);
@@ -141,7 +146,7 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
 
     @Override
     public Mono<KlatchSession> findById(String id) {
-        return workers.call(() -> load(id, false));
+        return workers.load(() -> load(id, false));
     }
 
     /**
@@ -152,7 +157,7 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
      */
     @Override
     public Mono<Void> save(KlatchSession own) {
-        return Mono.defer(() -> {
+        return Mono.deferContextual(context -> {
             if (status == NO_STATUS && own.hasChangedId && !own.key.equals(deferredKey)) {
                 deferredKey = own.key;
                 // WebFlux is saving from inside changeSessionId. Postpone that save, but serialize the assigned values
@@ -161,8 +166,20 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
                 own.stored.collectWrites();
                 return Mono.empty();
             }
-            return own.stored.needsSave() ? workers.save(own.stored, () -> sessions.save(own, status)) : Mono.empty();
+            if (!own.stored.needsSave()) {
+                return Mono.empty();
+            }
+            CompletableFuture<Void> save = workers.save(own.stored, () -> sessions.save(own, status))
+                    .contextWrite(context)
+                    .toFuture();
+            saving = save;
+            return Mono.fromFuture(save, true);
         });
+    }
+
+    /** Ends the request's turn, but not before a save in flight, which the session's next action must see. */
+    void finish() {
+        saving.whenComplete((result, error) -> endTurn());
     }
 
     /**
@@ -174,6 +191,7 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
         if (deferredKey != null && status == NO_STATUS) {
             save(session).subscribe(null, this::failIfCausedByKlatch);
         }
+        finish();
     }
 
     @Override
@@ -224,6 +242,16 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
         return exchange.getRequest().getMethod().name();
     }
 
+    @Override
+    public String path() {
+        return exchange.getRequest().getPath().pathWithinApplication().value();
+    }
+
+    @Override
+    public Reply awaitTurn(Supplier<Reply> call) {
+        return awaitTurn(workers.turnWaits, call);
+    }
+
     /**
      * Reports whether it is too late to respond with an error. The response's own isCommitted() cannot tell that. It is
      * already true while the session is being saved, when a failed save can still replace the response's status.
@@ -236,8 +264,7 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
     @Override
     public Snapshot describe(Snapshot snapshot) {
         Object pattern = exchange.getAttribute(HandlerMapping.BEST_MATCHING_PATTERN_ATTRIBUTE);
-        String path = exchange.getRequest().getPath().pathWithinApplication().value();
-        return snapshot.withRequest("webflux", method(), Objects.toString(pattern, path));
+        return snapshot.withRequest("webflux", method(), Objects.toString(pattern, path()));
     }
 
     @Override

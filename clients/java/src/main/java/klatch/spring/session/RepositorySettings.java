@@ -38,6 +38,12 @@ final class RepositorySettings {
             "spring.session.jdbc.save-mode",
             "spring.session.hazelcast.save-mode");
 
+    /** The properties that set how many workers Tomcat, Jetty or Undertow has in Spring Boot. */
+    private static final List<String> WORKERS =
+            List.of("server.tomcat.threads.max", "server.jetty.threads.max", "server.undertow.threads.worker");
+    /** The default of Tomcat and Jetty. */
+    private static final int DEFAULT_WORKERS = 200;
+
     final Duration sessionTimeout;
     final SaveMode saveMode;
     private final UnaryOperator<String> properties;
@@ -97,6 +103,15 @@ final class RepositorySettings {
     /** Returns the property "klatch." + name, or null if it is missing or blank. */
     String get(String name) {
         return text("klatch." + name);
+    }
+
+    /** Returns how many requests the servlet container runs at once, as far as the properties tell. */
+    int workers() {
+        return WORKERS.stream()
+                .map(name -> DefaultConversionService.getSharedInstance().convert(text(name), Integer.class))
+                .filter(count -> count != null && count > 0)
+                .findFirst()
+                .orElse(DEFAULT_WORKERS);
     }
 
     boolean isInMemory() {

@@ -12,8 +12,10 @@ import jakarta.servlet.http.HttpSession;
 import java.io.IOException;
 import java.util.List;
 import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.Supplier;
 import java.util.stream.Stream;
 import klatch.client.KlatchException;
+import klatch.client.Reply;
 import klatch.client.Snapshot;
 import klatch.servlet.RememberedDevice;
 import klatch.servlet.Requests;
@@ -51,6 +53,9 @@ final class ServletVisit extends Visit
      */
     private volatile boolean closed;
 
+    /** Whether a dispatch is ending while its request goes on asynchronously, so that Spring's save is not the last. */
+    private volatile boolean suspending;
+
     private volatile boolean listening;
     private volatile boolean responded;
     private volatile String sentVersion;
@@ -84,6 +89,7 @@ final class ServletVisit extends Visit
         }
         chain.doFilter(
                 new ServletWrappers.Request(springRequest, this), new ServletWrappers.Response(springResponse, this));
+        suspending = listening && request.isAsyncStarted();
         finishing |= !listening && !request.isAsyncStarted();
     }
 
@@ -115,10 +121,17 @@ final class ServletVisit extends Visit
     /** Saves the session. Spring calls this before the response is committed, and after each dispatch. */
     @Override
     public void save(KlatchSession own) {
+        boolean last = !suspending || isCommitted();
+        if (last) {
+            beforeResponse();
+        }
         finishing |= hasLock() && Requests.isStreamOrDownload(response);
         run(() -> own.stored.save(response.getStatus(), finishing && !turn.isLocked()));
         if (!isCommitted() && !isLostPage() && !own.stored.remote.replaced) {
             run(() -> linkRememberCookie(own));
+        }
+        if (last) {
+            endTurn();
         }
         if (hasEnded() && !isCommitted()) {
             // A save can end the session, as when the node cannot store a logout. Delete the cookie here, because
@@ -233,12 +246,14 @@ final class ServletVisit extends Visit
     }
 
     void afterDispatch() {
+        suspending = false;
         if (!listening) {
             close();
         }
     }
 
     private void close() {
+        endTurn();
         if (session == null && failure == null) {
             device.warnIfUnlinked();
         }
@@ -274,6 +289,16 @@ final class ServletVisit extends Visit
     @Override
     public String method() {
         return method;
+    }
+
+    @Override
+    public String path() {
+        return path;
+    }
+
+    @Override
+    public Reply awaitTurn(Supplier<Reply> call) {
+        return awaitTurn(sessions.turnWaits, call);
     }
 
     @Override

@@ -10,6 +10,7 @@ import java.util.UUID;
 import java.util.concurrent.CopyOnWriteArraySet;
 import java.util.concurrent.Future;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
+import java.util.concurrent.Semaphore;
 import java.util.concurrent.ThreadFactory;
 import java.util.function.Supplier;
 import klatch.client.Client;
@@ -72,6 +73,9 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
     /** The servlet request that the calling thread works for. */
     final ThreadLocal<Visit> current = new ThreadLocal<>();
 
+    /** Keeps half of the servlet container's workers free of waits for turns. */
+    final Semaphore turnWaits;
+
     final ClassLoader loader;
     private final Supplier<String> ids;
     private volatile Future<?> polling;
@@ -79,6 +83,7 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
     Sessions(ApplicationContext context) {
         settings = RepositorySettings.of(context);
         application = settings.application();
+        turnWaits = new Semaphore(settings.workers() / 2);
         loader = context.getClassLoader();
         codec = new Codec(settings, loader);
         policy = new SavePolicy(settings.saveMode, ((AbstractApplicationContext) context).getBeanFactory());

@@ -19,6 +19,7 @@ import klatch.common.Revision;
 import klatch.session.Changes;
 import klatch.session.RemoteSession;
 import klatch.session.RemoteSession.Outcome;
+import klatch.session.Stamps;
 import klatch.session.Write;
 
 /**
@@ -297,6 +298,11 @@ final class StoredSession {
                 write.snapshot = withContent ? snapshotWithContent(status) : newSnapshot();
             }
             return write;
+        }
+
+        @Override
+        public void findStamps(Stamps stamps) {
+            session.attributes.findStamps(writes.keySet(), stamps);
         }
 
         @Override

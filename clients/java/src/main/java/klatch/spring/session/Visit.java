@@ -5,10 +5,12 @@ import java.util.Objects;
 import java.util.Queue;
 import java.util.Set;
 import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.Semaphore;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Supplier;
 import java.util.stream.Stream;
 import klatch.client.KlatchException;
+import klatch.client.Reply;
 import klatch.client.TraceContext;
 import klatch.common.Key;
 import klatch.session.WebRequest;
@@ -151,6 +153,18 @@ class Visit extends WebRequest {
             credentials.requestedKey = key;
         }
         overtaken |= found.stored.remote.replaced;
+    }
+
+    /** Makes a call that waits for a turn, or returns null if none of the threads for such waits is free. */
+    static Reply awaitTurn(Semaphore threads, Supplier<Reply> call) {
+        if (!threads.tryAcquire()) {
+            return null;
+        }
+        try {
+            return call.get();
+        } finally {
+            threads.release();
+        }
     }
 
     final KlatchSession create() {

@@ -5,6 +5,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.RejectedExecutionException;
+import java.util.concurrent.Semaphore;
 import java.util.function.Supplier;
 import klatch.client.KlatchException;
 import klatch.client.Threads;
@@ -28,9 +29,12 @@ final class Workers implements AutoCloseable {
     private static final Duration MAX_WAIT = Duration.ofSeconds(13);
 
     final Turns turns = new Turns();
+    /** Keeps half of the threads of {@link #load} free of waits for turns. */
+    final Semaphore turnWaits = new Semaphore(MAX_THREADS / 2);
 
     private final ExecutorService prompt = Threads.pool(MAX_THREADS, Sessions.threads("klatch-call-"));
     private final ExecutorService waiting = Threads.pool(MAX_THREADS, Sessions.threads("klatch-wait-"));
+    private final ExecutorService loading = Threads.pool(MAX_THREADS, Sessions.threads("klatch-load-"));
     private final Tracing tracing;
 
     Workers(Sessions sessions) {
@@ -40,6 +44,11 @@ final class Workers implements AutoCloseable {
     /** Runs a step that waits for no session's lock. If the step returns null, the Mono is empty. */
     <T> Mono<T> call(Supplier<T> step) {
         return on(prompt, step);
+    }
+
+    /** Runs a request's load. An action's load may wait for its turn, so loads share no thread with saves. */
+    <T> Mono<T> load(Supplier<T> step) {
+        return on(loading, step);
     }
 
     Mono<Void> run(Runnable step) {
@@ -110,5 +119,6 @@ final class Workers implements AutoCloseable {
     public void close() {
         prompt.shutdown();
         waiting.shutdown();
+        loading.shutdown();
     }
 }
