@@ -8,7 +8,7 @@ import jakarta.servlet.http.HttpSession;
 import java.io.IOException;
 import java.util.Optional;
 
-/** Changes the cart. context.xml locks these paths, so no other server changes it between the read and the write. */
+/** Changes the cart. A visitor's POST requests take turns, so two tabs cannot lose an item. */
 @WebServlet({"/cart/add", "/cart/remove"})
 public class CartServlet extends HttpServlet {
     @Override

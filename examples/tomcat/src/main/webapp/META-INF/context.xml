@@ -4,13 +4,11 @@
     Keeps the sessions in klatch. KLATCH_NODES, KLATCH_TOKEN_FILE and KLATCH_CA in the environment name the cluster.
 
     application              servers with this name share their sessions; give each application its own
-    lockPaths                a session's requests below /cart take turns, so that two tabs cannot lose an item
     userAttribute            tells klatch who is logged in, for the list of devices and "log out everywhere"
     requestUriIgnorePattern  these need no session, so they make no call to klatch, and work during an outage
   -->
   <Manager className="klatch.tomcat.KlatchManager"
            application="shop"
-           lockPaths="/cart"
            userAttribute="user"
            requestUriIgnorePattern="/readyz|/shop\.css"/>
   <CookieProcessor sameSiteCookies="lax"/>
