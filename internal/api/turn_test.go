@@ -88,7 +88,8 @@ func TestActionWithoutItsTurnIsRefused(t *testing.T) {
 		{`"cart":[2]`, "POST", 200, `"read":["cart"],"byAttribute":true`, ""},
 		{`"cart":[2]`, "GET", 302, `"read":["cart"],"byAttribute":true`, "dropped"},
 		{`"cart":[2]`, "GET", 200, `"whole":true`, "dropped"},
-		{`"seen":1`, "POST", 200, `"whole":true,"stamps":["seen"]`, "dropped"},
+		{`"id":1`, "POST", 200, `"whole":true,"stamps":["id"]`, ""},
+		{`"cart":[2]`, "POST", 200, `"whole":true,"stamps":["cart"]`, "overwritten"},
 	} {
 		path := "/cart" + strings.Repeat("s", i)
 		cookie, first, second := r.twoClicks(path)
@@ -99,8 +100,25 @@ func TestActionWithoutItsTurnIsRefused(t *testing.T) {
 		} else if got := r.expect(200, "POST", save, body, cookie); got.body["outcome"] != c.outcome {
 			t.Errorf("%+v: got %s", c, got.text)
 		}
-		r.expectAttributes(cookie, `{"cart":[1]}`)
+		if c.outcome != "overwritten" {
+			r.expectAttributes(cookie, `{"cart":[1]}`)
+		}
 	}
+}
+
+func TestQuietRouteTakesTurnsAfterTwoActionsHaveMadeTheSameChange(t *testing.T) {
+	r := newRig(t)
+	cookie := r.start(`{"n":1}`)
+	var read testResponse
+	for id := range 10 {
+		if read = r.expect(200, "GET", current, "", cookie, action(id, "/graphql")); id < 2 {
+			r.expect(204, "DELETE", turnPath, "", cookie, action(id, "/graphql"), read.echo(turnHeader))
+		}
+	}
+	body := r.expectTurn(read, "").naming(`"attributes":{"n":2}`, `,"attributes":{"n":1},"read":["n"]`)
+	r.expect(200, "POST", save, body, cookie, action(8, "/graphql"))
+	r.expect(200, "POST", save, body, cookie, action(9, "/graphql"))
+	r.expectTurn(r.expect(200, "GET", current, "", cookie, action(10, "/graphql")), "at=n1")
 }
 
 func TestRouteThatChangesOnlyStampsTakesNoTurn(t *testing.T) {

@@ -89,7 +89,11 @@ func (s *Session) isCurrent() bool {
 
 // Saved reports a successful save of s by the given framework. last means that the request will not save again.
 func (a *Action) Saved(s *Session, framework string, last bool) {
-	real := s.LastSave().Real
+	result := s.LastSave()
+	if result.Repeats {
+		a.m.turns.Lost(a.turn)
+	}
+	real := result.Real
 	if len(real.Names) > 0 {
 		change := actions.Change{Attributes: actions.WholeSession, Version: s.Version(), Again: real.Again, Last: last}
 		if slices.Contains(attributeWise, framework) {

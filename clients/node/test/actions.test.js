@@ -68,6 +68,18 @@ function post({ site, browser, path }) {
   });
 }
 
+testOn(KLATCH, "a canceled upload returns its turn, although its handler never ends", async (start) => {
+  const { site, browser, path } = await open(start);
+  let outgoing;
+  await new Promise((handler) => {
+    const headers = { Handler: site.handlers.push(() => new Promise(handler)) - 1, Cookie: browser.cookieHeader };
+    outgoing = http.request(site.url, { method: "POST", path, headers, agent: false });
+    outgoing.on("error", () => {}).write("the first part");
+  });
+  outgoing.destroy();
+  await untilReturned(site, 1);
+});
+
 testOn(ALL, "two additions to a cart are both kept", async (start, kind) => {
   const shop = await open(start);
   for (let i = 0; i < 20; i++) assert.deepEqual(await overlap(shop, [add("tea"), add("cake")]), [200, 200]);

@@ -48,9 +48,10 @@ type Action struct {
 	Route races.Route
 
 	id, session, route uint64
-	// shape stands for the paths that differ from this one only between the first and the last segment. SockJS puts
-	// random words there, which look like a new route each time. It is zero for a shorter path.
-	shape uint64
+	// Parts of a path may be words that differ each time, and so look like a new route. inner stands for the paths that
+	// differ from this one only between the first and the last segment, as those of SockJS do. siblings stands for
+	// those that differ only in the last, as /cart/green-tea and /cart/milk do. Each is zero if the path is too short.
+	inner, siblings uint64
 }
 
 // New returns the action of a request.
@@ -60,9 +61,13 @@ func New(r Request) *Action {
 		Route: route, id: hash(r.ID), session: hash(r.Tenant, r.Session),
 		route: hash(r.Tenant, r.Application, route.Method, route.Path),
 	}
-	if path := strings.Trim(route.Path, "/"); strings.Count(path, "/") > 1 {
-		first, _, _ := strings.Cut(path, "/")
-		a.shape = hash(r.Tenant, r.Application, route.Method, first, path[strings.LastIndexByte(path, '/'):])
+	path := strings.Trim(route.Path, "/")
+	first, last := strings.IndexByte(path, '/'), strings.LastIndexByte(path, '/')
+	if last > 0 {
+		a.siblings = hash(r.Tenant, r.Application, route.Method, path[:last], "")
+	}
+	if first < last {
+		a.inner = hash(r.Tenant, r.Application, route.Method, path[:first], path[last:])
 	}
 	return a
 }

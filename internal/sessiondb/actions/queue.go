@@ -123,7 +123,7 @@ type queues struct {
 	bySession map[uint64]*queue
 	waiting   int // in all queues
 	swept     time.Time
-	// futile has the overruns of each pairing of two routes. A POST that calls its own server with the visitor's cookie
+	// futile has the overruns of each pairing. A POST that calls its own server with the visitor's cookie
 	// never ends while that call waits, and a long poll rarely does.
 	futile *simplelru.LRU
 	recent [recentSlots]recent // by the session's hash; a collision can cost a refused save
@@ -269,7 +269,7 @@ func (all *queues) admit(q *queue, now time.Time) {
 			}
 			return false
 		}
-		all.countOverruns(q, w)
+		all.countOverruns(q, w, now)
 		q.start(w, now)
 		return true
 	})
@@ -300,14 +300,14 @@ func (all *queues) blockedUntil(q *queue, e entrant) (until time.Time) {
 	return until
 }
 
-// countOverruns notes the holders of other routes that have blocked w in vain. Within one route, waiting is never given
-// up, because a visitor who sends two slow payments would otherwise end the turns of everyone's payments.
-func (all *queues) countOverruns(q *queue, w *waiter) {
+// countOverruns notes the holders that have blocked w in vain.
+func (all *queues) countOverruns(q *queue, w *waiter, now time.Time) {
 	for _, h := range q.holders {
 		p := pairingOf(h.entrant, w.entrant)
 		known := all.overrunsOf(p)
-		blocked := p.limit > 0 && h.since.Add(p.limit).After(w.since)
-		if blocked && h.Route != w.Route && known.latest != h.ID {
+		end := h.since.Add(p.limit)
+		blocked := p.limit > 0 && end.After(w.since) && !end.After(now)
+		if blocked && known.latest != h.ID {
 			all.futile.Add(p, overruns{known.count + 1, h.ID})
 		}
 	}

@@ -16,8 +16,10 @@ const (
 	window = 32
 	// knownAfter is the number of requests after which a route can be quiet.
 	knownAfter = 2
-	// shapeKnownAfter is the same for a shape, which thus needs at least four routes.
+	// shapeKnownAfter is the same for a shape of paths, which thus needs at least four routes.
 	shapeKnownAfter = 4 * knownAfter
+	// siblingsQuietAfter is higher, because /api/pay must not lose its first turns to a few queries below /api.
+	siblingsQuietAfter = window / 2
 )
 
 // habits are the recent counts of one route.
@@ -88,10 +90,17 @@ func (r *routes) of(a *Action) habits {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	own := r.entry(a.route)
-	if own.requests < knownAfter && a.shape != 0 {
-		if shape := r.entry(a.shape); shape.requests >= shapeKnownAfter {
-			return *shape
+	if own.requests >= knownAfter || a.siblings == 0 {
+		return *own
+	}
+	if a.inner != 0 {
+		if inner := r.entry(a.inner); inner.requests >= shapeKnownAfter {
+			return *inner
 		}
+	}
+	siblings := r.entry(a.siblings)
+	if siblings.requests >= siblingsQuietAfter || (siblings.requests >= shapeKnownAfter && !siblings.quiet()) {
+		return *siblings
 	}
 	return *own
 }
@@ -101,8 +110,10 @@ func (r *routes) update(a *Action, count func(*habits)) habits {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	own := r.entry(a.route)
-	if own.requests < knownAfter && a.shape != 0 {
-		r.entry(a.shape).apply(count)
+	for _, shape := range []uint64{a.inner, a.siblings} {
+		if own.requests < knownAfter && shape != 0 {
+			r.entry(shape).apply(count)
+		}
 	}
 	own.apply(count)
 	return *own

@@ -139,7 +139,7 @@ func (t *Turns) Changed(a *Action, c Change) {
 	}
 }
 
-// Lost notes that an action's save was refused because of another request's change.
+// Lost notes that an action's save has come second in a race that a turn could have prevented.
 func (t *Turns) Lost(a *Action) {
 	t.routes.update(a, (*habits).addLostRace)
 	t.tell(a, notice{Lost: true})

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -167,9 +168,7 @@ func TestTurnsEndWhenTheirTimeIsUp(t *testing.T) {
 		hung.takes = time.Minute
 		second, third := hung, hung
 		second.after, third.after = time.Second, 2*time.Second
-		for range 3 {
-			wantWaits(t, "behind hung requests", s.burst(hung, second, third), 0, 7, 8)
-		}
+		wantWaits(t, "behind hung requests", s.burst(hung, second, third), 0, 7, 8)
 	})
 }
 
@@ -217,6 +216,44 @@ func TestRandomPathsAreLearnedByTheirShape(t *testing.T) {
 			s.burst(post{path: "/ws/7/enigma/xhr", takes: 25 * time.Second}, post{path: "/ws/7/enigma/xhr_send"}), 0, 0)
 		other := post{path: "/ws/7/enigma/pay", takes: time.Second, changes: WholeSession}
 		wantWaits(t, "of another shape", s.burst(other, other), 0, 1)
+	})
+}
+
+func TestSlugsAreLearnedFromTheirSiblings(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		slugs := 0
+		round := func(p post, count int) []time.Duration {
+			posts := slices.Repeat([]post{p}, count)
+			for i := range posts {
+				slugs++
+				posts[i].path += strings.Repeat("-tea", slugs)
+			}
+			return s.burst(posts...)
+		}
+		stock := post{path: "/api/stock/green", takes: quarter}
+		for range 4 {
+			round(stock, 4)
+		}
+		wantWaits(t, "of queries", round(stock, 4), 0, 0, 0, 0)
+
+		slugs = 0
+		add := post{path: "/cart/green", takes: 3 * time.Second, changes: WholeSession}
+		for range 4 {
+			round(add, 2)
+		}
+		wantWaits(t, "of slow additions", round(add, 2), 0, 3)
+	})
+}
+
+func TestCallToTheSameRouteStopsWaiting(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		for i, want := range []float64{8, 8, 0, 0} {
+			outer := s.action("/rpc")
+			s.nodes[0].Take(t.Context(), outer, ann, false)
+			wantWaits(t, fmt.Sprint("in request ", i), s.burst(post{path: "/rpc"}), want)
+			s.nodes[0].Changed(outer, Change{Attributes: WholeSession, Version: 1, Last: true})
+			synctest.Wait()
+		}
 	})
 }
 

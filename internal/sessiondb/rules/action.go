@@ -29,7 +29,7 @@ func (r Rules) noteActionChange(req *Proposal, e edit, next *proto.Session, befo
 		return RealChange{}
 	}
 	snapshot, _ := req.snapshot()
-	stamps := stamps{r.Now, snapshot.Stamps, snapshot.Reads.ToJSON}
+	stamps := r.stampsOf(snapshot)
 	real := RealChange{Again: snapshot.Saved != 0}
 	for name, made := range e.changes {
 		if snapshot.exempts(name, r.Settings) || !stamps.differReally(name, before, next.Attributes) {
@@ -67,21 +67,32 @@ func (c *comparison) modifiesReally(name string) bool {
 	return c.modified[name] && c.stamps.differReally(name, c.Attributes, c.own)
 }
 
-// losesRealChange reports whether the request has a real change that no other request has stored.
-func (c *comparison) losesRealChange() bool {
+// losesChange reports whether an action would lose something that matters if its changes were dropped. It can do
+// without a value that another request has stored too, apart from stamps, as when both have refreshed one token.
+//
+// It can also do without a time: a query that shows the cart and stamps the time must not fail because the cart has
+// changed. That holds neither for a token, which may be the ID of an address, nor for an explicit save.
+func (c *comparison) losesChange(response Response) bool {
+	times := stamps{now: c.stamps.now, toJSON: c.stamps.toJSON, onlyTimes: true}
 	for name := range c.modified {
-		if c.modifiesReally(name) && c.stamps.differReally(name, c.latest().Attributes, c.own) {
+		stored := c.changed[name] && !c.stamps.differReally(name, c.latest().Attributes, c.own)
+		if !stored && (response.Status == 0 || times.differReally(name, c.Attributes, c.own)) {
 			return true
 		}
 	}
 	return false
 }
 
-// mayYield reports whether a request that may not overwrite an action's change keeps its response. With plain
-// express-session, a query that has only stamped the time must not fail because another request has filled the cart.
-func (c *comparison) mayYield(req *Proposal) bool {
-	if req.Response.safe() {
-		return c.mayDrop(req)
+// repeatsAction reports whether the request has changed a value just as another action has. Both may have added one to
+// the same number. Nothing shows that, so the save succeeds, but its route should take turns. Creating or deleting a
+// value does not count, because parallel queries often set the same default.
+func (c *comparison) repeatsAction() bool {
+	latest := c.stored[0]
+	for name := range c.modified {
+		replaces := c.Attributes.Has(name) && c.own.Has(name) && c.hasRead(name) && c.modifiesReally(name)
+		if replaces && c.Version < latest.ActionChange && latest.Attributes.SameValue(name, c.own) {
+			return true
+		}
 	}
-	return !c.hasDelta() && !c.losesRealChange()
+	return false
 }

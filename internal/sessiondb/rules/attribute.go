@@ -32,6 +32,7 @@ func (c *comparison) validateByAttribute(v Verdict, response Response) (Verdict,
 	if len(contested) == 0 {
 		return v, nil
 	}
+	v.Repeats = c.repeatsAction()
 	predatesLock := c.Version < c.latest().LockedChange
 	locked := func(name string) bool { return predatesLock && c.changed[name] && c.hasRead(name) }
 	protected := func(name string) bool { return locked(name) || c.undoesAction(name) }

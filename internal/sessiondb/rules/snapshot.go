@@ -125,4 +125,6 @@ type Result struct {
 	// have. It is nil after any other save.
 	Keep []string
 	Real RealChange // zero unless the request is an action
+	// Repeats means that another action has made the same change from the same snapshot.
+	Repeats bool
 }

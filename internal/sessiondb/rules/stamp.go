@@ -15,7 +15,7 @@ import (
 // This file recognizes stamps. A stamp is a value that is simply replaced, such as the time of the last request or an
 // access token. Six requests may each refresh one, and the application does not mind whose value stays.
 //
-// This is a guess. If it is wrong, the last save wins, as on a stock store.
+// This is a guess. If it is wrong, one of two overlapping saves of the value is lost, as on a stock store.
 
 const (
 	// maxStampBytes limits the attributes that are examined. A change to a larger one is real.
@@ -38,6 +38,12 @@ type stamps struct {
 	now    time.Time
 	marked []string                              // see Snapshot.Stamps
 	toJSON func(proto.Attribute) proto.Attribute // see Reads.ToJSON; may be nil
+
+	onlyTimes bool // a token is no stamp
+}
+
+func (r Rules) stampsOf(snapshot Snapshot) stamps {
+	return stamps{now: r.Now, marked: snapshot.Stamps, toJSON: snapshot.Reads.ToJSON}
 }
 
 // differReally reports whether an attribute differs between before and after by more than stamps.
@@ -77,14 +83,14 @@ func (s stamps) onlyStampsDiffer(name, before, after string, depth int) bool {
 		return s.onlyMembersDiffer(membersOf(before), membersOf(after), depth+1)
 	case old.Type == gjson.Number:
 		// OAuth's expires_in is 3599 in one response, and 3600 in the next.
-		isLifetime := strings.Contains(strings.ToLower(name), "expires")
+		isLifetime := strings.HasSuffix(strings.ToLower(strings.ReplaceAll(name, "_", "")), "expiresin")
 		return isLifetime || (s.isTimestamp(old.Num) && s.isTimestamp(next.Num))
 	case old.Type != gjson.String:
 		return false
 	case strings.HasPrefix(old.Str, "{") && gjson.Valid(old.Str) && gjson.Valid(next.Str):
 		return s.onlyStampsDiffer(name, old.Str, next.Str, depth+1)
 	}
-	return (s.isTime(old.Str) && s.isTime(next.Str)) || isNewToken(old.Str, next.Str)
+	return (s.isTime(old.Str) && s.isTime(next.Str)) || (!s.onlyTimes && isNewToken(old.Str, next.Str))
 }
 
 func (s stamps) onlyMembersDiffer(before, after map[string]string, depth int) bool {

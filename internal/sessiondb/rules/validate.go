@@ -89,25 +89,18 @@ func (r Rules) validateSave(req *Proposal, made edit, records Chain) (Verdict, e
 	mayWin = mayWin && !c.undoesRemoval(own.Attributes)
 	// A slow page reprices the cart that a locked checkout has emptied. Its win would undo the checkout.
 	predatesLock := c.Version < own.LockedChange && !req.completesLogin(own)
-	yields := mayWin && !predatesLock && !req.completesLogin(own) && c.undoesAnyAction()
+	yields := !req.completesLogin(own) && c.undoesAnyAction()
 	v.Attribute = attribute
+	v.Repeats = req.Action && c.repeatsAction()
 	switch {
-	case yields && c.mayYield(req):
-		c.drop(&v)
-	case yields:
-		return v, c.refusal(attribute)
-	case mayWin && !predatesLock:
+	case mayWin && !predatesLock && !yields:
 		v.Outcome = Overwritten
 		v.edit = c.restored()
-	case mayWin && (!req.Response.safe() || req.Response.redirects()):
+	case mayWin && predatesLock && (!req.Response.safe() || req.Response.redirects()):
 		// "Leave admin mode" sets account.role to "user". If that action or link were dropped, a visitor could keep his
 		// privilege by sending a locked form that changes another member of account.
 		return v, c.refusal(attribute)
-	case !req.completesLogin(own) && c.mayDrop(req):
-		c.drop(&v)
-	case !req.completesLogin(own) && req.Action && req.Response.Status != 0 && c.undoesAnyAction() && c.mayYield(req):
-		// A query has shown the cart and stamped the time, while another action has filled the cart. An explicit save
-		// is refused instead, because its handler may have replaced a one-time token before a payment.
+	case !req.completesLogin(own) && c.mayDrop(req.Response, req.Action || yields):
 		c.drop(&v)
 	default:
 		return v, c.refusal(attribute)
@@ -239,7 +232,7 @@ type comparison struct {
 func (r Rules) newComparison(snapshot Snapshot, made edit, latest *proto.Session) *comparison {
 	c := &comparison{
 		Snapshot: snapshot, settings: r.Settings, made: made,
-		stamps: stamps{r.Now, snapshot.Stamps, snapshot.Reads.ToJSON},
+		stamps: r.stampsOf(snapshot),
 		read:   map[string]bool{}, changed: map[string]bool{}, modified: map[string]bool{},
 	}
 	for _, name := range snapshot.Reads.Names {
@@ -361,15 +354,15 @@ func (c *comparison) hasDelta() bool {
 }
 
 // mayDrop reports whether the request's response can stand although its changes are not saved, as happens on a stock
-// store if the other request saves last.
-func (c *comparison) mayDrop(req *Proposal) bool {
-	switch response := req.Response; {
+// store if the other request saves last. Between actions, the rule of action.go applies.
+func (c *comparison) mayDrop(response Response, betweenActions bool) bool {
+	switch {
 	case c.hasDelta():
 		return false
 	case response.safe():
 		return !response.mayConfirmLogout() || !c.removesStored()
-	case req.Action && c.losesRealChange():
-		return false
+	case betweenActions:
+		return !c.losesChange(response) && !c.removesStored()
 	}
 	// An action can only do without changes that the others have made too, such as a timestamp.
 	for name := range c.modified {

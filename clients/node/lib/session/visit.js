@@ -191,6 +191,8 @@ class Visit {
   keepTurnUntilEnd(req, res) {
     if (!this.action?.hasTurn) return;
     const onEnd = () => this.returnTurn();
+    // A handler that waits for a canceled upload never ends, and the visitor's next attempt would wait for it.
+    if (!req.complete) req.once("close", () => req.complete || onEnd());
     watchRequest(req, res, { isCaller: () => this.#config.currentRequest()?.req === req, onEnd, onOverdue: onEnd });
   }
 
