@@ -14,7 +14,7 @@ import (
 	"klatch/internal/testkit/testcluster"
 )
 
-// This file sends the actions of TestCasesWithTurns. Unlike in the other suites, the nodes decide when each handler begins.
+// This file sends the actions of TestCasesWithTurns. The nodes decide when each handler begins.
 
 // lessons is how many requests teach a node what a route does, even if their paths are random.
 const lessons = 8
@@ -100,7 +100,8 @@ func (v *shopper) get(name string) (value string) {
 
 // newRoute returns a route that no node has seen, unless the story is about known routes.
 func (v *shopper) newRoute(handle handler) route {
-	path := "/remote/" + newWord()
+	word := newWord()
+	path := "/remote/" + word + "/" + word // a node also learns from paths with the same beginning or end
 	return v.teach(route{func() string { return path }, handle})
 }
 

@@ -79,7 +79,8 @@ func TestCasesWithFlood(t *testing.T) {
 			s.nodes[0].Start("--store", testcluster.SQLite(t))
 			s.nodes[0].WaitReady()
 			s.servers = []*Server{{Name: "n1", Address: testkit.ReserveAddress(t), Workers: workers}}
-			application.StartServer(t, s.servers[0], javaOptions, s.startGates(t), "KLATCH_NODES=http://"+s.nodes[0].API)
+			nodes := "KLATCH_NODES=http://" + s.nodes[0].API
+			application.StartServer(t, s.servers[0], javaOptions, s.startGates(t), nodes)
 			s.url = "http://" + s.servers[0].Address
 
 			v, stranger := &shopper{browser: s.visit(t)}, s.visit(t)

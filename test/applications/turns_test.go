@@ -50,8 +50,8 @@ var turnStories = []struct {
 	{name: "Cost", play: compareCost, only: func(in integration) bool { return !in.stock() }},
 }
 
-// TestCasesWithTurns plays each story on routes that the nodes have never seen, as after a restart, and on routes that they
-// know. The stock stores are the control.
+// TestCasesWithTurns plays each story on routes that the nodes have never seen, as after a restart, and on routes
+// that they know. The stock stores are the control.
 func TestCasesWithTurns(t *testing.T) {
 	cpus := make(chan struct{}, runtime.GOMAXPROCS(0))
 	sticky := []integration{{Go, "sticky", ""}, {Express, "sticky", ""}}
