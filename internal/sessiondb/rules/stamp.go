@@ -83,7 +83,7 @@ func (s stamps) onlyStampsDiffer(name, before, after string, depth int) bool {
 		return s.onlyMembersDiffer(membersOf(before), membersOf(after), depth+1)
 	case old.Type == gjson.Number:
 		// OAuth's expires_in is 3599 in one response, and 3600 in the next.
-		isLifetime := strings.HasSuffix(strings.ToLower(strings.ReplaceAll(name, "_", "")), "expiresin")
+		isLifetime := strings.Contains(strings.ToLower(strings.ReplaceAll(name, "_", "")), "expiresin")
 		return isLifetime || (s.isTimestamp(old.Num) && s.isTimestamp(next.Num))
 	case old.Type != gjson.String:
 		return false
