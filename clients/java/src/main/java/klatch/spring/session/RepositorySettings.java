@@ -108,10 +108,17 @@ final class RepositorySettings {
     /** Returns how many requests the servlet container runs at once, as far as the properties tell. */
     int workers() {
         return WORKERS.stream()
-                .map(name -> DefaultConversionService.getSharedInstance().convert(text(name), Integer.class))
-                .filter(count -> count != null && count > 0)
+                .map(this::workersIn)
+                .filter(count -> count > 0)
                 .findFirst()
                 .orElse(DEFAULT_WORKERS);
+    }
+
+    private int workersIn(String property) {
+        Integer threads = DefaultConversionService.getSharedInstance().convert(text(property), Integer.class);
+        // Jetty takes at least an acceptor, a selector and a reserved thread from its pool.
+        int ownThreads = property.contains("jetty") ? 3 : 0;
+        return threads == null ? 0 : threads - ownThreads;
     }
 
     boolean isInMemory() {
