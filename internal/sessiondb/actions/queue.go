@@ -58,7 +58,7 @@ type notice struct {
 	Version            proto.Version // of its save, if that had a real change
 	Lost               bool
 	Ends               bool
-	MostlyChanges      bool // see habits.mostlyChanges
+	OftenChanges       bool // see habits.oftenChanges
 }
 
 type holder struct {
@@ -221,7 +221,7 @@ func (all *queues) note(_ context.Context, n notice) (struct{}, error) {
 	if i := q.indexOf(n.ID); i >= 0 {
 		q.holders[i].changed = q.holders[i].changed || n.Version != 0
 		if n.Ends {
-			all.end(q, i, n.MostlyChanges, now)
+			all.end(q, i, n.OftenChanges, now)
 		}
 	}
 	if n.Ends {
@@ -234,9 +234,9 @@ func (all *queues) note(_ context.Context, n notice) (struct{}, error) {
 }
 
 // end removes the holder at index i. If it has changed nothing, the waiters of its route probably will not either, so
-// they go on together. On a route that mostly changes sessions, that takes two such holders. One upload of 20 may be
+// they go on together. On a route that often changes sessions, that takes two such holders. One upload of 20 may be
 // invalid, but a visitor may also have skewed the counts of a route of queries.
-func (all *queues) end(q *queue, i int, mostlyChanges bool, now time.Time) {
+func (all *queues) end(q *queue, i int, oftenChanges bool, now time.Time) {
 	h := q.holders[i]
 	q.holders = slices.Delete(q.holders, i, i+1)
 	q.waiters = slices.DeleteFunc(q.waiters, func(w *waiter) bool {
@@ -249,7 +249,7 @@ func (all *queues) end(q *queue, i int, mostlyChanges bool, now time.Time) {
 			return false
 		}
 		w.unchanged++
-		together := !mostlyChanges || w.unchanged > 1
+		together := !oftenChanges || w.unchanged > 1
 		if together {
 			q.start(w, now)
 		}

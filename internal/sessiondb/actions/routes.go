@@ -38,8 +38,9 @@ type habits struct {
 // quiet reports whether the route changes its session too rarely to take turns.
 func (h habits) quiet() bool { return h.requests >= knownAfter && 4*h.changes < h.requests }
 
-// mostlyChanges reports whether a request that has changed nothing was an exception, such as an invalid form.
-func (h habits) mostlyChanges() bool { return 4*h.changes >= 3*h.requests }
+// oftenChanges reports whether the next request may well change its session, even if the last has not. The second of a
+// double click often changes nothing, and so does an invalid form.
+func (h habits) oftenChanges() bool { return h.changes > 0 && !h.quiet() }
 
 // maySaveAgain reports whether an action should keep its turn after a save that is not its last.
 func (h habits) maySaveAgain() bool { return h.requests < knownAfter || h.resaves > 0 }

@@ -83,7 +83,7 @@ func (t *Turns) Take(ctx context.Context, a *Action, affinity Affinity, wait boo
 		g = t.ask(ctx, a, affinity, entrant{a.session, a.id, a.route, known.uses(), wait})
 	}
 	if ctx.Err() != nil { // a client would not learn that it has to return the turn
-		t.tell(a, notice{Ends: true, MostlyChanges: true})
+		t.tell(a, notice{Ends: true, OftenChanges: true})
 	} else if a.Owner == "" && !g.Busy {
 		t.routes.update(a, (*habits).addRequest)
 	}
@@ -103,7 +103,7 @@ func (t *Turns) ask(ctx context.Context, a *Action, affinity Affinity, e entrant
 			}
 			return g
 		}
-		t.tell(a, notice{Ends: true, MostlyChanges: true}) // the owner may be slow, and still grant the turn
+		t.tell(a, notice{Ends: true, OftenChanges: true}) // the owner may be slow, and still grant the turn
 		if ctx.Err() != nil || time.Since(began) > shortHold {
 			break
 		}
@@ -151,7 +151,7 @@ func (t *Turns) Return(a *Action) { t.end(a, 0) }
 func (t *Turns) end(a *Action, saved proto.Version) {
 	if a.Owner != "" {
 		known := t.routes.update(a, (*habits).addRequest)
-		t.tell(a, notice{Version: saved, Ends: true, MostlyChanges: known.mostlyChanges()})
+		t.tell(a, notice{Version: saved, Ends: true, OftenChanges: known.oftenChanges()})
 	}
 }
 

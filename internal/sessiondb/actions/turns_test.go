@@ -281,6 +281,16 @@ func TestOneInvalidUploadKeepsTheOthersInTurn(t *testing.T) {
 	})
 }
 
+func TestDoubleClicksOnOneFormStayInTurn(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		repeated := upload
+		repeated.changes = 0
+		for range 3 {
+			wantWaits(t, "", s.burst(upload, repeated, upload, repeated, upload, repeated), 0, 0.25, 0.5, 0.75, 1, 1.25)
+		}
+	})
+}
+
 func TestCallToOwnServerStopsWaitingUntilARaceIsLost(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		node := s.nodes[0]

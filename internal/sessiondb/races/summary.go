@@ -11,7 +11,7 @@ import (
 // It names no setting's value, because a conflict does not reveal which cure is safe: the route may be a login form,
 // and the attribute may be a CSRF token.
 const Advice = `Actions such as POSTs take turns, so a few conflicts are normal: a slow request has overrun its turn,
-or a route that rarely changes its session has taken none. If a GET changes the attribute, make it a POST.
+or a route that rarely changes its session has taken none. A GET never takes a turn.
 To end all conflicts over an attribute, lock their paths, or the few lines that use the attribute.
 
 Or, only for a timestamp or a hint, add the attribute to the setting session.independent.
