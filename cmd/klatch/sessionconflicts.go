@@ -69,6 +69,7 @@ func writeWaits(w io.Writer, waits []races.Waiting) {
 	fmt.Fprintln(w, "Waits for a turn:")
 	fmt.Fprintln(w, "  ROUTE\tGRANTED\tGAVE UP\tLAST")
 	for _, e := range waits {
-		fmt.Fprintf(w, "  %s\t%d\t%d\t%s\n", terminal.Escape(e.String()), e.Granted, e.GaveUp, e.Last.Format(time.RFC3339))
+		fmt.Fprintf(w, "  %s\t%d\t%d\t%s\n",
+			terminal.Escape(e.String()), e.Granted, e.GaveUp, e.Last.Format(time.RFC3339))
 	}
 }

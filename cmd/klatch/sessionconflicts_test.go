@@ -28,9 +28,9 @@ Conflicts over a login, logout or expiry:
 		response:            tables + races.Advice + "\n",
 		`{"conflicts": []}`: "No recent conflicts.\n",
 
-		`{"waits": [{"method": "POST", "path": "/cart", "granted": 3, "gaveUp": 1, "last": "2026-01-01T12:00:00Z"}]}`: `` +
-			"Waits for a turn:\n  ROUTE\tGRANTED\tGAVE UP\tLAST\n  POST /cart\t3\t1\t2026-01-01T12:00:00Z\n\n" +
-			"No recent conflicts.\n",
+		`{"waits": [{"method": "POST", "path": "/cart", "granted": 3, "gaveUp": 1,
+			"last": "2026-01-01T12:00:00Z"}]}`: "Waits for a turn:\n  ROUTE\tGRANTED\tGAVE UP\tLAST\n" +
+			"  POST /cart\t3\t1\t2026-01-01T12:00:00Z\n\nNo recent conflicts.\n",
 	} {
 		var conflicts admin.Conflicts
 		if err := json.Unmarshal([]byte(response), &conflicts); err != nil {

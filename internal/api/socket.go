@@ -32,7 +32,8 @@ func socketRoutes(handler http.Handler, find finder) Routes {
 			},
 			Settable: []string{
 				sessionHeader, weakSessionHeader, proofHeader, "Klatch-After", lockHeader, memberHeader, keyHeader,
-				applicationHeader, rememberHeader, actionHeader, turnHeader, "Accept", "Content-Type", "Prefer", "If-Match", "If-None-Match",
+				applicationHeader, rememberHeader, actionHeader, turnHeader,
+				"Accept", "Content-Type", "Prefer", "If-Match", "If-None-Match",
 				"Traceparent", "Tracestate", "X-Request-Id",
 			},
 		})

@@ -48,7 +48,8 @@ func TestSecondActionLoadsAfterTheFirstHasSaved(t *testing.T) {
 			t.Errorf("the second action has loaded %s, want the first one's cart", second.text)
 		}
 
-		if waits := r.manager.Waits(r.tenant.Space); len(waits) != 1 || waits[0].Path != "/cart" || waits[0].Granted != 1 {
+		waits := r.manager.Waits(r.tenant.Space)
+		if len(waits) != 1 || waits[0].Path != "/cart" || waits[0].Granted != 1 {
 			t.Errorf("waits = %v, want one granted for /cart", waits)
 		}
 
@@ -70,7 +71,8 @@ func TestActionThatHasWaitedForALoginOrLogoutKeepsItsFirstLoad(t *testing.T) {
 	} {
 		cookie, first, second := r.twoClicks(path)
 		end(cookie, action(1, path), first.echo(turnHeader))
-		r.expectTurn(r.expect(304, "GET", current, "", cookie, action(2, path), waitForTurn, second.echo(proofHeader)), "")
+		waited := r.expect(304, "GET", current, "", cookie, action(2, path), waitForTurn, second.echo(proofHeader))
+		r.expectTurn(waited, "")
 	}
 }
 

@@ -131,7 +131,7 @@ func writeSessionMetrics(s sessiondb.Stats, out metrics.Writer) {
 	out.Histogram(name, help, s.WaitedInQueue, "holder", "request")
 	out.Histogram(name, help, s.WaitedForLease, "holder", "other")
 	const turns = "klatch_turn_wait_duration_seconds"
-	const turnsHelp = "Time that actions have waited for their session's turn, and whether they were granted it or gave up."
+	const turnsHelp = "Time spent waiting for a session's turn, by result: it was granted, or the action gave up."
 	out.Histogram(turns, turnsHelp, s.WaitedForTurn, "result", "granted")
 	out.Histogram(turns, turnsHelp, s.WaitedInVain, "result", "gave-up")
 }

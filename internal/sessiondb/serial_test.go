@@ -19,6 +19,7 @@ type serialKind struct {
 	logsIn    bool // a rotation is an unnamed login, which also succeeds from an alias
 	remote    bool // like a client of the HTTP API, whose snapshot advances only by its own writes
 	unchecked bool // like an API call that names no snapshot
+	actions   bool // every POST names its action, but takes no turn
 	locked    bool // every POST holds the lock
 	// unmarked makes a remote save under the lock count as one that has only waited for it.
 	unmarked bool
@@ -31,6 +32,8 @@ func TestOverlappingRequestsStoreOnlySerialStates(t *testing.T) {
 		"remote with hidden reads": {remote: true, hidden: true, logsIn: true},
 		"locked forms":             {locked: true}, "remote locked forms": {remote: true, locked: true},
 		"locked forms with hidden reads": {remote: true, locked: true, hidden: true},
+		"actions":                        {actions: true}, "remote actions": {remote: true, actions: true},
+		"remote actions with hidden reads": {remote: true, actions: true, hidden: true, logsIn: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			total, violations := kind.run(t)
@@ -71,6 +74,7 @@ func (kind serialKind) run(t *testing.T) (total serialtest.Result, violations []
 			if kind.locked {
 				history = history.WithLockedForms(seed)
 			}
+			history.Actions.Protected = kind.actions
 			draft := Draft{Attributes: map[string]Value{}}
 			for name, value := range history.Initial {
 				draft.Attributes[name] = JSON([]byte(value))
@@ -86,13 +90,12 @@ func (kind serialKind) run(t *testing.T) (total serialtest.Result, violations []
 			} else if err != nil {
 				t.Fatal(err)
 			}
-			total.Merged += result.Merged
-			total.Locked += result.Locked
+			total.Add(result)
 			refused += min(browser.refusals, 1)
 		}
 	})
-	t.Logf("%d histories: %d merged states, %d with a refusal, %d violations",
-		*serialRuns, total.Merged, refused, len(violations))
+	t.Logf("%d histories: %d merged states, %d with a refusal, %d actions refused, %d lost, %d violations",
+		*serialRuns, total.Merged, refused, total.Refused, total.Lost, len(violations))
 	return total, violations
 }
 
@@ -154,6 +157,7 @@ type serialRequest struct {
 	view     *Session
 	lease    *Lease // nil unless the request is locked
 	response rules.Response
+	refused  bool
 	position rules.Position   // of a remote request
 	unsaved  []func(*Session) // the changes that a remote request has yet to send
 }
@@ -191,6 +195,8 @@ func (r *serialRequest) change(change func(*Session)) {
 	r.unsaved = append(r.unsaved, change)
 }
 
+func (r *serialRequest) Succeeded() bool { return !r.refused }
+
 func (r *serialRequest) End() {
 	r.save(r.response)
 	if r.lease != nil {
@@ -201,6 +207,7 @@ func (r *serialRequest) End() {
 func (r *serialRequest) save(response rules.Response) bool {
 	return r.write(func(s *Session, req Request) error {
 		req.Response = response
+		req.Action = r.actions && r.response.Method == "POST"
 		return r.node.Commit(r.t.Context(), s, req)
 	})
 }
@@ -229,6 +236,7 @@ func (r *serialRequest) write(call func(*Session, Request) error) bool {
 	}
 	if err != nil && !rules.ResponseStands(err) {
 		r.refusals++
+		r.refused = true
 	}
 	return err == nil
 }

@@ -57,7 +57,8 @@ func TestStampsDifferReally(t *testing.T) {
 		if got := (stamps{now: now}).differReally("x", before, after); got != c.real {
 			t.Errorf("differReally(%.60s, %.60s) = %v, want %v", c.before, c.after, got, c.real)
 		}
-		if got, want := (stamps{now: now, marked: []string{"x"}}).differReally("x", before, after), c.after == ""; got != want {
+		marked := stamps{now: now, marked: []string{"x"}}
+		if got, want := marked.differReally("x", before, after), c.after == ""; got != want {
 			t.Errorf("differReally(%.60s, %.60s) of a marked write = %v, want %v", c.before, c.after, got, want)
 		}
 	}
