@@ -53,6 +53,10 @@ func BenchmarkSpringSession(b *testing.B) {
 				alone(b, applications.SpringSessionOnRedis(stack), "Redis", redisPIDs, "REDIS_URL=redis://"+redis),
 				alone(b, applications.SpringSession(stack), "klatch", pids(node), "KLATCH_NODES="+nodeURLs(node)),
 			}
+			if *beforeClients != "" {
+				app := applications.SpringSession(stack)
+				deployments = append(deployments, startBefore(b, app, node, "JDK_JAVA_OPTIONS=-Xms1g -Xmx1g"))
+			}
 			warmUp(b, deployments)
 			results := takeTurns(b, deployments, typical, typicalWritePercent)
 			for i, r := range results {

@@ -11,6 +11,7 @@ import (
 	"text/tabwriter"
 
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
 	"klatch/test/applications"
 )
 
@@ -44,17 +45,22 @@ func compareCPU(b *testing.B, app applications.Application, stockEnv ...string) 
 		deployments = append(deployments, start("Redis, no refresh", redisPIDs, env...))
 	}
 	if *beforeClients != "" {
-		server := &applications.Server{Name: "n1", Address: testkit.ReserveAddress(b), Checkout: *beforeClients}
-		app.StartServer(b, server, "KLATCH_NODES="+nodeURLs(one))
-		deployments = append(deployments, deployment{
-			name: "before, 1 node", url: "http://" + server.Address, servers: []int{server.PID()}, store: pids(one),
-		})
+		deployments = append(deployments, startBefore(b, app, one))
 	}
 	warmUp(b, deployments)
 	for _, requestsPerWrite := range []int{5, 20} {
 		b.Run(fmt.Sprint("1-in-", requestsPerWrite), func(b *testing.B) {
 			printCPU(b, deployments, takeTurns(b, deployments, typical, 100/requestsPerWrite))
 		})
+	}
+}
+
+// startBefore starts an application with the client of the checkout in -before.clients.
+func startBefore(b *testing.B, app applications.Application, node testcluster.Cluster, env ...string) deployment {
+	server := &applications.Server{Name: "n1", Address: testkit.ReserveAddress(b), Checkout: *beforeClients}
+	app.StartServer(b, server, append(env, "KLATCH_NODES="+nodeURLs(node))...)
+	return deployment{
+		name: "before, 1 node", url: "http://" + server.Address, servers: []int{server.PID()}, store: pids(node),
 	}
 }
 
