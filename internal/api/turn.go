@@ -97,7 +97,7 @@ func (c Call) savedInTurn(a *sessiondb.Action, ch *change, s *sessiondb.Session,
 		a.Failed(err)
 		return
 	}
-	a.Saved(s, ch.response.Framework, strings.HasSuffix(c.Request.Header.Get(turnHeader), lastSave))
+	a.Saved(s, ch.response.Route, strings.HasSuffix(c.Request.Header.Get(turnHeader), lastSave))
 	c.setTicket(a)
 }
 

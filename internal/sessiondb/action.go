@@ -60,7 +60,7 @@ func (a *Action) Wait(ctx context.Context, s *Session, sticky bool) proto.Versio
 	}
 	began := time.Now()
 	taken := a.m.turns.Take(ctx, a.turn, a.affinity(s, sticky), true)
-	a.m.noteWait(a.turn.Route, time.Since(began), a.Ticket() != "")
+	a.m.noteWait(a.m.turns.RouteOf(a.turn), time.Since(began), a.Ticket() != "")
 	return taken.Version
 }
 
@@ -87,16 +87,18 @@ func (s *Session) isCurrent() bool {
 	return s.Saved() && !s.UnderOldID() && s.view.Access != rules.MayRead
 }
 
-// Saved reports a successful save of s by the given framework. last means that the request will not save again.
-func (a *Action) Saved(s *Session, framework string, last bool) {
+// Saved reports a successful save of s on the given route. last means that the request will not save again.
+func (a *Action) Saved(s *Session, route races.Route, last bool) {
 	result := s.LastSave()
 	if result.Repeats {
 		a.m.turns.Lost(a.turn)
 	}
 	real := result.Real
 	if len(real.Names) > 0 {
-		change := actions.Change{Attributes: actions.WholeSession, Version: s.Version(), Again: real.Again, Last: last}
-		if slices.Contains(attributeWise, framework) {
+		change := actions.Change{
+			Route: route, Attributes: actions.WholeSession, Version: s.Version(), Again: real.Again, Last: last,
+		}
+		if slices.Contains(attributeWise, route.Framework) {
 			change.Attributes = actions.AttributesOf(real.Names)
 		}
 		a.m.turns.Changed(a.turn, change)

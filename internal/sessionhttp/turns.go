@@ -109,9 +109,9 @@ func timeLeft(ctx context.Context) time.Duration {
 }
 
 // Saved reports a successful save of s, as [sessiondb.Action.Saved] does.
-func (t *Turns) Saved(s *sessiondb.Session, framework string, last bool) {
+func (t *Turns) Saved(s *sessiondb.Session, route races.Route, last bool) {
 	if t != nil {
-		t.with(s.ID(), func(a *sessiondb.Action) { a.Saved(s, framework, last) })
+		t.with(s.ID(), func(a *sessiondb.Action) { a.Saved(s, route, last) })
 	}
 }
 

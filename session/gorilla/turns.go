@@ -7,7 +7,6 @@ import (
 
 	"klatch/internal/sessiondb"
 	"klatch/internal/sessiondb/actions"
-	"klatch/internal/sessiondb/races"
 	"klatch/internal/sessionhttp"
 )
 
@@ -54,7 +53,7 @@ func (v *view) commit(
 	if err != nil {
 		turns.Failed(v.session.ID(), err)
 	} else if changed {
-		turns.Saved(v.session, races.GoAdapter, false)
+		turns.Saved(v.session, req.Response.Route, false)
 	}
 	return err
 }

@@ -215,7 +215,7 @@ func (c *commit) trySave(ctx context.Context, response rules.Response) (rules.Re
 	case result.refusal != nil:
 		return rules.Result{}, result.refusal
 	}
-	c.turns.Saved(saved, races.GoAdapter, false)
+	c.turns.Saved(saved, unknownRoute, false)
 	if result.current {
 		c.known.version = saved.Version()
 	}

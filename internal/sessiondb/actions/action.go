@@ -44,9 +44,8 @@ type Request struct {
 type Action struct {
 	// Owner names the node at which the action holds its turn. It is empty if the action holds none.
 	Owner string
-	// Route has the request's method, and its path without tokens and IDs.
-	Route races.Route
 
+	shown              races.Route // the request's method, and its path without tokens and IDs
 	id, session, route uint64
 	// Parts of a path may be words that differ each time, and so look like a new route. inner stands for the paths that
 	// differ from this one only between the first and the last segment, as those of SockJS do. siblings stands for
@@ -58,7 +57,7 @@ type Action struct {
 func New(r Request) *Action {
 	route := races.MaskRoute(races.Route{Method: r.Method, Path: r.Path})
 	a := &Action{
-		Route: route, id: hash(r.ID), session: hash(r.Tenant, r.Session),
+		shown: route, id: hash(r.ID), session: hash(r.Tenant, r.Session),
 		route: hash(r.Tenant, r.Application, route.Method, route.Path),
 	}
 	path := strings.Trim(route.Path, "/")

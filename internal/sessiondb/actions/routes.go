@@ -10,7 +10,7 @@ import (
 // keep a long poll open. Those change nothing, so turns would only slow them down.
 
 const (
-	// maxRoutes limits the routes of all tenants and applications. One takes about 150 bytes.
+	// maxRoutes limits the routes of all tenants and applications. One takes about 200 bytes.
 	maxRoutes = 1 << 14
 	// window is the count at which a route's counts are halved, so that they follow a changed application.
 	window = 32
@@ -33,6 +33,8 @@ type habits struct {
 
 	latest Attributes // what the latest request with a real change has changed
 	recent Attributes // what all have changed since the counts were halved
+
+	pattern string // the masked path that its latest real change has named
 }
 
 // quiet reports whether the route changes its session too rarely to take turns.

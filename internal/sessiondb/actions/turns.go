@@ -2,11 +2,13 @@ package actions
 
 import (
 	"context"
+	"strings"
 	"sync"
 	"time"
 
 	"klatch/cluster"
 	"klatch/internal/concurrency/task"
+	"klatch/internal/sessiondb/races"
 	"klatch/proto"
 )
 
@@ -122,6 +124,7 @@ func (t *Turns) takeAt(ctx context.Context, owner string, e entrant) (grant, err
 
 // Change describes an action's save of a real change.
 type Change struct {
+	Route      races.Route // as the framework names it
 	Attributes Attributes
 	Version    proto.Version
 	Again      bool // the request has saved before
@@ -131,12 +134,28 @@ type Change struct {
 // Changed counts a change, and ends the action's turn, unless the action will probably save again. A handler that
 // saves explicitly often goes on with something slow, for which the next action need not wait.
 func (t *Turns) Changed(a *Action, c Change) {
-	known := t.routes.update(a, func(h *habits) { h.addChange(c.Attributes, c.Again) })
+	pattern := races.MaskRoute(c.Route).Path
+	known := t.routes.update(a, func(h *habits) {
+		h.addChange(c.Attributes, c.Again)
+		h.pattern = pattern
+	})
 	if c.Last || !known.maySaveAgain() {
 		t.end(a, c.Version)
 	} else {
 		t.tell(a, notice{Version: c.Version})
 	}
+}
+
+// RouteOf returns an action's route as an operator may see it. A word in the path may be a secret, such as a coupon. So
+// until a save has named the framework's pattern, the result has only the first segment.
+func (t *Turns) RouteOf(a *Action) races.Route {
+	route := a.shown
+	if pattern := t.routes.of(a).pattern; pattern != "" {
+		route.Path = pattern
+	} else if first, _, isDeeper := strings.Cut(strings.TrimPrefix(route.Path, "/"), "/"); isDeeper {
+		route.Path = "/" + first + "/*"
+	}
+	return route
 }
 
 // Lost notes that an action's save has come second in a race that a turn could have prevented.

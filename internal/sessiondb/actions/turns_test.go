@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"klatch/cluster"
+	"klatch/internal/sessiondb/races"
 	"klatch/proto"
 )
 
@@ -395,6 +396,18 @@ func TestTakeReportsTheVersionOfTheLastHolder(t *testing.T) {
 			t.Errorf("Take() = %+v, want version 3", got)
 		}
 	})
+}
+
+func TestRouteOfShowsNoWordThatAPatternHides(t *testing.T) {
+	node := NewTurns(Options{Node: "alone"})
+	defer node.Close()
+	a := New(Request{Method: "POST", Path: "/shop/redeem/sesame"})
+	for _, want := range []string{"POST /shop/*", "POST /shop/redeem/:code"} {
+		if got := node.RouteOf(a).String(); got != want {
+			t.Errorf("RouteOf() = %s, want %s", got, want)
+		}
+		node.Changed(a, Change{Route: races.Route{Path: "/shop/redeem/:code"}, Attributes: WholeSession})
+	}
 }
 
 func TestTakeCanBeRepeated(t *testing.T) {
