@@ -9,6 +9,7 @@ Only the extra "asgi" installs this module's dependencies, so code that also ser
 
 import asyncio
 import contextlib
+import contextvars
 import selectors
 import socket
 import threading
@@ -104,8 +105,7 @@ class _Runner(Generic[T]):
         self._loop = asyncio.get_running_loop()
         self._greenlet = _spare.take()
         self._has_ended = False
-        # A copy would hide what an async load sets in the task, such as the dependencies from which tags are made.
-        self._greenlet.gr_context = getcurrent().gr_context
+        self._greenlet.gr_context = contextvars.copy_context()
         self._meter = LagMeter.of(self._loop)
         self._lag_before = self._meter.total()
 
@@ -179,6 +179,8 @@ class _Runner(Generic[T]):
                 result = await function(argument)
             except Exception as error:
                 failure = error
+            # The function may have set variables, such as the dependencies from which a cache makes its tags.
+            self._greenlet.gr_context = contextvars.copy_context()
 
         # If the garbage collector closed an abandoned task, it would switch to this greenlet from an arbitrary place.
         self._task = asyncio.current_task()
