@@ -6,6 +6,7 @@ import (
 
 	"klatch/internal/access"
 	"klatch/internal/http/problem"
+	"klatch/internal/http/traffic"
 	"klatch/internal/sessiondb"
 	"klatch/internal/sessiondb/actions"
 	"klatch/internal/sessiondb/races"
@@ -110,6 +111,7 @@ func (c Call) endTurn() {
 
 // returnTurn ends the turn of an action that has not ended it with a save.
 func (c Call) returnTurn() error {
+	traffic.Of(c.W, c.tenant.Traffic) // no limit may keep a turn from ending, but the call is the tenant's
 	if err := c.readCookie(); err != nil {
 		return err
 	}

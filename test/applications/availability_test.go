@@ -104,7 +104,7 @@ func testStoreOutage(t *testing.T, f *fleet) {
 	for _, d := range f.clients {
 		refused := saves[d].where(func(r result) bool { return r.began.Add(r.took).After(reported) })
 		calls := slices.DeleteFunc(f.callsOf(t, d, reported), func(l loggedCall) bool {
-			return l.Method == http.MethodGet
+			return l.Method == http.MethodGet || l.URI == "/v1/session/turn" // a failed save returns its turn
 		})
 		t.Logf("%s: %d saves made %d calls", d.name, len(refused), len(calls))
 		if len(calls) < len(refused)/2 || len(calls) > len(refused) {
