@@ -81,6 +81,8 @@ class TurnsCase(unittest.TestCase):
             if attempt.turn == "wait":
                 self.progress.set()
                 self.before_wait()
+            elif request.method == "GET" and request.headers.get("Klatch-Action"):
+                self.settle()  # an earlier request may still be returning its turn in the background
             attempt.response = send(address, request, timeout, limit, waiting)
             return attempt.response
 
