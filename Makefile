@@ -201,9 +201,8 @@ else
 endif
 
 .PHONY: test-postgres
-test-postgres: ## test the PostgreSQL driver on the oldest and the newest supported server
-	$(call need,pgbouncer bin/postgres-14 bin/postgres-18)
-	PATH="$(CURDIR)/bin/postgres-14/bin:$$PATH" $(GO) test -count=1 ./store/postgres
+test-postgres: ## test the PostgreSQL driver on the newest supported server; the other tests use the oldest
+	$(call need,pgbouncer bin/postgres-18)
 	PATH="$(CURDIR)/bin/postgres-18/bin:$$PATH" $(GO) test -count=1 ./store/postgres
 
 EMULATE = $(CURDIR)/test/emulate.sh

@@ -359,10 +359,8 @@ if command -v micromamba >/dev/null; then
 	[ -x bin/tools/bin/actionlint ] ||
 		micromamba install -qy -p "$PWD/bin/tools" -c conda-forge actionlint docker-compose kubernetes-helm
 	[ -x bin/mongodb/bin/mongod ] || micromamba create -qy -p "$PWD/bin/mongodb" -c conda-forge mongodb
-	for version in 14 18; do # make test-postgres
-		[ -x bin/postgres-$version/bin/initdb ] ||
-			micromamba create -qy -p "$PWD/bin/postgres-$version" -c conda-forge postgresql=$version
-	done
+	[ -x bin/postgres-18/bin/initdb ] || # make test-postgres
+		micromamba create -qy -p "$PWD/bin/postgres-18" -c conda-forge postgresql=18
 elif ! hash mongod helm docker-compose actionlint 2>/dev/null; then
 	echo "There is no micromamba. Install mongod, helm, actionlint and docker-compose (2 or later) yourself." >&2
 	status=1

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
 	"time"
@@ -45,7 +44,7 @@ func parse(url string) (store.Connector, error) {
 	if rest == "" {
 		return nil, fmt.Errorf("%w: use postgres://HOST/DATABASE", store.ErrInvalid) // the text may be a password
 	}
-	config, err := pgxpool.ParseConfig(url)
+	config, err := pgxpool.ParseConfig(requireNamedCA(url))
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", store.ErrInvalid, err)
 	}
@@ -61,15 +60,12 @@ func parse(url string) (store.Connector, error) {
 	// A standby may lag, so reads also go to the primary, whatever the URL says.
 	config.ConnConfig.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
 	config.ConnConfig.ConnectTimeout = cmp.Or(config.ConnConfig.ConnectTimeout, defaultTimeout)
-	dial := config.ConnConfig.DialFunc
-	config.ConnConfig.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
-		conn, err := dial(ctx, network, address)
-		if err == nil { // otherwise each silent connection in the pool would cost an operation its time
-			silence.Detect(conn, max(silence.Limit, 2*c.timeout))
-		}
-		return conn, err
+	if trustsAnyServer(&config.ConnConfig.Config) {
+		config.ConnConfig.RequireAuth = cmp.Or(config.ConnConfig.RequireAuth, noClearPassword)
 	}
-	parameters["application_name"] = cmp.Or(parameters["application_name"], "klatch")
+	if err := applyClientParameters(&config.ConnConfig.Config, max(silence.Limit, 2*c.timeout)); err != nil {
+		return nil, err
+	}
 	return c, nil
 }
 
@@ -79,7 +75,7 @@ func (c *connector) Open(ctx context.Context, opts store.OpenOptions) (store.Con
 	login := config.ConnConfig
 	login.User = cmp.Or(opts.User, login.User)
 	login.Database = cmp.Or(login.Database, login.User) // as PostgreSQL does
-	d := &dialer{config: login, url: c.url, password: opts.Password}
+	d := &dialer{config: login, url: requireNamedCA(c.url), password: opts.Password}
 	s, err := open(ctx, config, d, c.timeout, opts.Logger)
 	if err != nil {
 		return nil, fmt.Errorf("open store %s: %w", c, err)

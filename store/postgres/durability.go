@@ -85,6 +85,9 @@ func (s *Store) Describe(ctx context.Context) string {
 	read := func(rows pgx.Rows) error { return rows.Scan(&names, &relaxed, &stalled, &connected) }
 	err := s.query(ctx, 0, read, selectStandbys, microseconds(s.timeout/2))
 	where := fmt.Sprintf("The data is in the PostgreSQL database %s. ", s.dialer.config.Database)
+	if trustsAnyServer(&s.dialer.config.Config) {
+		where += "Without sslmode=verify-full, this node does not verify the server. "
+	}
 	switch {
 	case err != nil:
 		return where + "It does not respond."

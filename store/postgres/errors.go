@@ -3,6 +3,7 @@ package postgres
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"strings"
@@ -17,6 +18,7 @@ import (
 // SQLSTATE codes and classes.
 const (
 	codeDivisionByZero     = "22012" // raised deliberately when a precondition fails
+	codeInvalidValue       = "22023"
 	codeWrongPassword      = "28P01"
 	codeReadOnly           = "25006"
 	codeNoDatabase         = "3D000"
@@ -107,13 +109,18 @@ func notConnected(conn *pgx.ConnConfig, err error) error {
 	case errors.As(err, new(*operatorError)):
 	case limitAdvice(err) != "": // no operatorError: a node that starts waits for room, as during a rolling update
 		err = fmt.Errorf("%s (%w)", limitAdvice(err), err)
-	case errors.As(err, new(*tls.CertificateVerificationError)):
+	case isUntrusted(err):
 		advice = "this machine does not trust the certificate of the server: " +
 			"name the server in the URL as its certificate does, and the file of its authority with sslrootcert=FILE"
+	case conn.RequireAuth == noClearPassword && strings.Contains(err.Error(), "require_auth"):
+		advice = "the server asks for the password itself, but this node has not verified who it is: " +
+			"add sslmode=verify-full and sslrootcert=FILE to the URL or, on a trusted network, require_auth=password"
 	case errors.Is(err, context.DeadlineExceeded):
 		err = fmt.Errorf("no connection to %s: the server does not reply, or all connections are busy: %w",
 			conn.Host, err)
 	case !refused:
+	case strings.Contains(refusal.Message, "unsupported startup parameter"): // PgBouncer has one code for all errors
+		advice = "PgBouncer refuses a setting in the URL: remove it, and use ALTER ROLE " + user + " SET instead"
 	case refusal.Code == codeWrongPassword:
 		advice = "wrong user or password: " + whereCredentials
 	case strings.HasPrefix(refusal.Code, classAuthorization):
@@ -125,11 +132,17 @@ func notConnected(conn *pgx.ConnConfig, err error) error {
 		advice = fmt.Sprintf("the user may not create the table: run this in the database %s as an administrator: "+
 			"CREATE SCHEMA IF NOT EXISTS klatch; GRANT USAGE, CREATE ON SCHEMA klatch TO %s",
 			database, user)
-	case strings.HasPrefix(refusal.Code, classSyntaxOrUndefined):
-		advice = "klatch needs PostgreSQL 14 or newer, and only parameters in the URL that this server knows"
+	case strings.HasPrefix(refusal.Code, classSyntaxOrUndefined), refusal.Code == codeInvalidValue:
+		advice = "klatch needs PostgreSQL 15 or newer, and only parameters in the URL that this server knows"
 	}
 	if advice != "" {
 		err = &operatorError{advice, err}
 	}
 	return unavailable(err)
+}
+
+// isUntrusted reports whether err rejects the server's certificate. With sslmode=verify-ca, pgx checks it itself.
+func isUntrusted(err error) bool {
+	return errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, new(x509.HostnameError)) ||
+		errors.As(err, new(x509.UnknownAuthorityError)) || errors.As(err, new(x509.CertificateInvalidError))
 }

@@ -1,11 +1,7 @@
 package postgres
 
 import (
-	"crypto/tls"
 	"errors"
-	"io"
-	"net"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -13,7 +9,6 @@ import (
 
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/pgtest"
-	"klatch/internal/testkit/testcert"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -25,17 +20,7 @@ func TestOpenExplainsMisconfiguration(t *testing.T) {
 	if _, err := server.Exec(user, "CREATE ROLE "+guest+" LOGIN PASSWORD '"+guest+"'"); err != nil {
 		t.Fatal(err)
 	}
-	open := func(url, user, password string) error {
-		connector, err := store.Parse(url + slowMachine)
-		if err != nil {
-			return err
-		}
-		s, err := connector.Open(t.Context(), store.OpenOptions{User: user, Password: store.FixedPassword(password)})
-		if err == nil {
-			_ = s.Close()
-		}
-		return err
-	}
+	open := func(url, user, password string) error { return tryOpen(t, url, user, password) }
 	fails := func(err error, want string) {
 		t.Helper()
 		if !errors.Is(err, store.ErrInvalid) || !strings.Contains(err.Error(), want) ||
@@ -47,6 +32,9 @@ func TestOpenExplainsMisconfiguration(t *testing.T) {
 	fails(open(server.URL("none"), user, user), `CREATE DATABASE "none" OWNER "`+user+`"`)
 	fails(open(server.URL(""), guest, guest), `CREATE DATABASE "`+guest+`" OWNER "`+guest+`"`)
 	fails(open(url+"&nonsense=1", user, user), "parameters in the URL")
+	fails(open(url+"&work_mem=much", user, user), "work_mem")
+	fails(open(url+"&keepalives_idle=30s", user, user), "keepalives_idle=30s: use a whole number")
+	fails(open(url+"&gssencmode=require", user, user), "lacks psql's gssencmode=require")
 
 	// Each piece of advice leads to the next step.
 	for _, step := range []struct{ user, advice string }{
@@ -67,43 +55,6 @@ func TestOpenExplainsMisconfiguration(t *testing.T) {
 		if _, err := server.Exec(user, step.advice); err != nil {
 			t.Fatal(err)
 		}
-	}
-}
-
-func TestOpenReportsUntrustedCertificate(t *testing.T) {
-	t.Parallel()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = listener.Close() }()
-	cert, key := filepath.Join(t.TempDir(), "cert"), filepath.Join(t.TempDir(), "key")
-	testcert.New(t).Issue(t, cert, key, time.Now().Add(time.Hour), "elsewhere")
-	certificate, err := tls.LoadX509KeyPair(cert, key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	go func() {
-		for {
-			conn, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			request := make([]byte, 8) // SSLRequest; the server replies with S
-			if _, err := io.ReadFull(conn, request); err == nil {
-				_, _ = conn.Write([]byte("S"))
-				_ = tls.Server(conn, &tls.Config{Certificates: []tls.Certificate{certificate}}).Handshake()
-			}
-			_ = conn.Close()
-		}
-	}()
-	connector, err := store.Parse("postgres://" + listener.Addr().String() + "/shop?sslmode=verify-full" + slowMachine)
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, err = connector.Open(t.Context(), store.OpenOptions{User: "klatch"})
-	if !errors.Is(err, store.ErrInvalid) || !strings.Contains(err.Error(), "sslrootcert") {
-		t.Errorf("Open = %v, want ErrInvalid naming sslrootcert", err)
 	}
 }
 

@@ -3,10 +3,12 @@ package postgres
 import (
 	"fmt"
 	"os"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"go.uber.org/goleak"
 
 	"klatch/internal/testkit"
@@ -66,6 +68,19 @@ func connect(t testing.TB, url, user string) *Store {
 	return opened.(*Store)
 }
 
+// tryOpen returns the error of opening a store.
+func tryOpen(t *testing.T, url, user, password string) error {
+	connector, err := store.Parse(url + slowMachine)
+	if err != nil {
+		return err
+	}
+	s, err := connector.Open(t.Context(), store.OpenOptions{User: user, Password: store.FixedPassword(password)})
+	if err == nil {
+		_ = s.Close()
+	}
+	return err
+}
+
 func key(id string) proto.Key { return proto.NewKey("t", proto.KindSession, id) }
 
 func hourly(cas store.CAS) store.PutOptions { return store.PutOptions{CAS: cas, TTL: time.Hour} }
@@ -76,6 +91,26 @@ func TestConformance(t *testing.T) {
 	storetest.Run(t, storetest.Harness{
 		Open: func(t *testing.T) store.Store { return connect(t, url+slowMachine, user) },
 	})
+}
+
+func TestNodesCreateTheTableAtOnce(t *testing.T) {
+	t.Parallel()
+	url, user := database(t)
+	var nodes sync.WaitGroup
+	for range 8 {
+		nodes.Go(func() {
+			conn, err := pgx.Connect(t.Context(), url+"&user="+user)
+			if err == nil {
+				defer conn.Close(t.Context())
+				_, _ = conn.Exec(t.Context(), inspect) // makes the backend cache that there is no table
+				err = createTable(t.Context(), conn)
+			}
+			if err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	nodes.Wait()
 }
 
 func TestSweeperDeletesOnlyExpiredRecords(t *testing.T) {
@@ -104,11 +139,22 @@ func TestSweeperDeletesOnlyExpiredRecords(t *testing.T) {
 func TestBehindPgBouncer(t *testing.T) {
 	t.Parallel()
 	testkit.Program(t, "pgbouncer")
+	for _, mode := range []string{"transaction", "statement"} {
+		t.Run(mode, func(t *testing.T) { useBehindPgBouncer(t, mode) })
+	}
+}
+
+func useBehindPgBouncer(t *testing.T, mode string) {
 	_, name := database(t)
-	url, err := server.Bouncer("transaction", name)
+	url, err := server.Bouncer(mode, name)
 	if err != nil {
 		t.Fatal(err)
 	}
+	const refusal = "PgBouncer refuses a setting"
+	if err := tryOpen(t, url+"&work_mem=1MB", name, ""); !strings.Contains(fmt.Sprint(err), refusal) {
+		t.Errorf("Open with a setting = %v, want %q", err, refusal)
+	}
+	url += "&keepalives_idle=30"
 	stores := []*Store{connect(t, url+slowMachine, name), connect(t, url+slowMachine, name)}
 	r := newRace(t, stores...)
 	r.run(func() { r.progress(200) })
@@ -137,7 +183,9 @@ func TestBehindPgBouncer(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	writeAmongLockedRows(t, url, name)
+	if mode != "statement" { // in which the test could hold no lock
+		writeAmongLockedRows(t, url, name)
+	}
 }
 
 func TestDurableWriteForcesSynchronousCommit(t *testing.T) {

@@ -2,10 +2,8 @@ package postgres
 
 import (
 	"context"
-	"errors"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 )
 
 // table is the DDL for the records table.
@@ -29,37 +27,24 @@ const compress = `ALTER TABLE klatch.records ALTER value SET COMPRESSION lz4`
 // lockNumber is klatch's advisory lock key, "klat" in ASCII.
 const lockNumber = "1802264948"
 
+// create is a single statement, because PgBouncer in statement mode refuses BEGIN. It avoids CREATE IF NOT EXISTS,
+// which requires the CREATE privilege even if the object exists.
+const create = `DO $$ BEGIN
+	PERFORM pg_advisory_xact_lock(` + lockNumber + `);
+	IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = 'klatch') THEN
+		CREATE SCHEMA klatch;
+	END IF;
+	IF to_regclass('klatch.records') IS NULL THEN
+		` + table + `
+		BEGIN
+			` + compress + `;
+		EXCEPTION WHEN feature_not_supported THEN NULL;
+		END;
+	END IF;
+END $$`
+
 // createTable creates the table if it does not exist. Several nodes may call it concurrently.
 func createTable(ctx context.Context, conn *pgx.Conn) error {
-	tx, err := conn.Begin(ctx)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = tx.Rollback(ctx) }() // no-op after Commit
-	if _, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock(`+lockNumber+`)`, pgx.QueryExecModeExec); err != nil {
-		return err
-	}
-	// CREATE IF NOT EXISTS requires the CREATE privilege even if the object exists.
-	var schema, exists bool
-	row := tx.QueryRow(ctx, `SELECT to_regnamespace('klatch') IS NOT NULL, to_regclass('klatch.records') IS NOT NULL`,
-		pgx.QueryExecModeExec)
-	if err := row.Scan(&schema, &exists); err != nil || exists {
-		return err
-	}
-	if !schema {
-		if _, err := tx.Exec(ctx, `CREATE SCHEMA klatch`, pgx.QueryExecModeExec); err != nil {
-			return err
-		}
-	}
-	if _, err := tx.Exec(ctx, table, pgx.QueryExecModeSimpleProtocol); err != nil {
-		return err
-	}
-	if err := tx.Commit(ctx); err != nil {
-		return err
-	}
-	_, err = conn.Exec(ctx, compress, pgx.QueryExecModeExec)
-	if errors.As(err, new(*pgconn.PgError)) {
-		return nil // compression is optional
-	}
+	_, err := conn.Exec(ctx, create, pgx.QueryExecModeExec)
 	return err
 }

@@ -1,4 +1,4 @@
-// Package postgres is the store driver for postgres: URLs. It requires PostgreSQL 14 or later and stores records in the
+// Package postgres is the store driver for postgres: URLs. It requires PostgreSQL 15 or later and stores records in the
 // table klatch.records, which it creates if permitted.
 //
 // Writes use group commit: those that arrive during a commit are queued and form the next batch. Transactions have a
