@@ -8,7 +8,6 @@ SHELL := $(or $(shell command -v bash 2>/dev/null),/bin/sh)
 
 VERSION ?= $(shell git describe --tags --match 'v[0-9]*' --always --dirty 2>/dev/null || echo dev)
 PREFIX ?= /usr/local
-GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@latest
 
 export PATH := $(CURDIR)/bin/tools/bin:$(PATH):/usr/sbin:/sbin
 
@@ -159,7 +158,7 @@ fuzz: ## run each fuzz target (FUZZTIME=1m)
 
 .PHONY: vuln
 vuln: ## check the dependencies against the Go vulnerability database
-	$(GO) run $(GOVULNCHECK) ./...
+	$(GOENV) deploy/package/vuln.sh
 
 ##@ Tests that need external programs (Linux; tests with network namespaces need root)
 

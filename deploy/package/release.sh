@@ -24,6 +24,7 @@ bill() {
 	}'
 }
 
+deploy/package/vuln.sh --where-possible
 deploy/package/build.sh "$@"
 deploy/package/clients.sh "$1"
 
