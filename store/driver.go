@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"klatch/internal/telemetry/health"
 )
 
 // Connector opens the store identified by a URL.
@@ -98,6 +100,9 @@ type OpenOptions struct {
 
 	// Logger receives errors that the driver cannot return to a caller.
 	Logger *zap.Logger
+
+	// Problems receives the conditions that need an operator's attention. It may be nil.
+	Problems *health.Problems
 
 	// MustExist makes Open fail if the store does not exist. By default, Open creates it if the driver can.
 	MustExist bool

@@ -48,7 +48,7 @@ var worstFirst = []string{
 	// Data is lost.
 	health.StoreCorrupt.Name,
 	// Writes are refused, or soon will be.
-	health.StoreFull.Name, health.QuotaFull.Name,
+	health.CompactionDenied.Name, health.StoreFull.Name, health.QuotaFull.Name,
 	// A node is out of service, and the others do its work.
 	health.OtherCluster.Name, failed, health.OtherStore.Name, health.StoreKey.Name, health.NameTaken.Name,
 	health.ClockOff.Name, health.Unreachable.Name, health.MemberFailed.Name, health.DiskSlow.Name, health.Isolated.Name,

@@ -39,7 +39,7 @@ type storage struct {
 
 // openStorage opens the store, wraps it, and names it in meta.
 func (n *Node) openStorage(ctx context.Context, keys *storeKeys, meta *proto.NodeMeta) error {
-	opts := store.OpenOptions{Now: n.now, Logger: n.logger}
+	opts := store.OpenOptions{Now: n.now, Logger: n.logger, Problems: n.problems}
 	opts.Clocks = func() (earliest, latest time.Time) {
 		present := n.skew.Now()
 		return present.Earliest, present.Latest

@@ -66,8 +66,10 @@ func (a *address) Open(ctx context.Context, opts store.OpenOptions) (store.Conn,
 	if (opts.User == "") != (config.Password == "") {
 		return nil, fmt.Errorf("%w: only one of user and password is given: %s", store.ErrInvalid, whereCredentials)
 	}
-	options := Options{Prefix: a.prefix + "/", Now: opts.Now, Clocks: opts.Clocks, Logger: logger, Compact: true}
-	r := &remote{address: a, Store: New(options)}
+	r := &remote{address: a, Store: New(Options{
+		Prefix: a.prefix + "/", Now: opts.Now, Clocks: opts.Clocks, Logger: logger,
+		Compact: true, Problems: opts.Problems,
+	})}
 	config.DialOptions = []grpc.DialOption{
 		ReconnectQuickly(), grpc.WithChainUnaryInterceptor(r.observe, withCurrentPassword(opts.Password)),
 		grpc.WithNoProxy(), // HTTPS_PROXY is meant for the internet, and the other drivers ignore it too

@@ -80,10 +80,13 @@ func TestPutAboveServerLimit(t *testing.T) {
 	put(t, s, "small", time.Hour)
 }
 
-func TestUserAndPassword(t *testing.T) {
-	t.Parallel()
-	// The default cost takes seconds under the race detector.
-	server, address := serve(t, func(config *embed.Config) { config.BcryptCost = 4 })
+// serveWithUser is like serve, with authentication. The user app, whose password is "old", may use the prefix shop/.
+func serveWithUser(t *testing.T, change func(*embed.Config)) (*server, string) {
+	t.Helper()
+	server, address := serve(t, func(config *embed.Config) {
+		config.BcryptCost = 4 // the default takes seconds under the race detector
+		change(config)
+	})
 	admin := v3client.New(server.Server)
 	for _, step := range []func() error{
 		func() error { _, err := admin.UserAdd(t.Context(), "root", "r"); return err },
@@ -102,6 +105,12 @@ func TestUserAndPassword(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	return server, address
+}
+
+func TestUserAndPassword(t *testing.T) {
+	t.Parallel()
+	server, address := serveWithUser(t, func(*embed.Config) {})
 	var password atomic.Value
 	password.Store("old")
 	current := func() string { return password.Load().(string) }

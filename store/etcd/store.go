@@ -12,6 +12,7 @@ import (
 
 	"klatch/internal/clock"
 	"klatch/internal/concurrency/batch"
+	"klatch/internal/telemetry/health"
 	"klatch/internal/telemetry/outlier"
 	"klatch/store"
 	"klatch/store/internal/driver"
@@ -41,6 +42,8 @@ type Options struct {
 	SweepInterval time.Duration
 	// Compact makes the sweeper compact etcd's entire keyspace. If false, compaction must be arranged elsewhere.
 	Compact bool
+	// Problems receives health.CompactionDenied.
+	Problems *health.Problems
 	// Fullness returns the share of the capacity that is in use. By default, the capacity is etcd's quota.
 	Fullness func(context.Context) (float64, error)
 	// Meter measures all requests to etcd, including their retries.

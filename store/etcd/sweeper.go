@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/clock"
+	"klatch/internal/telemetry/health"
 )
 
 const (
@@ -39,6 +40,7 @@ type sweeper struct {
 	claimed   int64   // last observed revision of the claim
 	revisions []int64 // etcd's revision at recent intervals, oldest first
 	pruneFrom string  // where pruneIndex continues, or empty once it has finished
+	denial    denial
 }
 
 // sweep periodically deletes expired records until the store is closed.
@@ -67,6 +69,7 @@ func (w *sweeper) work(ctx context.Context) error {
 		w.revisions = w.revisions[1:]
 	}
 	if changed || len(w.revisions) < 2 {
+		w.store.opts.Problems.Set(health.CompactionDenied, "") // the holder of the claim reports it
 		return nil
 	}
 	renewed, err := w.store.txn(ctx, []clientv3.Cmp{hasRevision(w.claim, revision)}, clientv3.OpPut(w.claim, ""))
@@ -205,8 +208,12 @@ func (w *sweeper) compact(ctx context.Context) error {
 		_, err = client.Compact(ctx, revision)
 		return err
 	})
-	if errors.Is(err, rpctypes.ErrCompacted) {
-		return nil // already compacted by another node
+	if errors.Is(err, rpctypes.ErrPermissionDenied) {
+		return w.reportDenial(ctx)
 	}
-	return err
+	if err != nil && !errors.Is(err, rpctypes.ErrCompacted) { // or another node has compacted already
+		return err
+	}
+	w.store.opts.Problems.Set(health.CompactionDenied, "")
+	return nil
 }

@@ -66,6 +66,8 @@ var (
 	StorePartial = Kind{"store-partial", false} // some shards of the store fail requests
 	StoreUnsafe  = Kind{"store-unsafe", false}  // the store's setup puts data or writes at risk
 
+	CompactionDenied = Kind{"compaction-denied", false} // etcd is filling up with revisions that klatch may not discard
+
 	StoreDegraded = Kind{"store-degraded", true} // the store is failing or slow here, but works for a ready peer
 	DiskSlow      = Kind{"disk-slow", false}     // the embedded store member's disk is hung or very slow
 
@@ -83,7 +85,7 @@ var coreKinds = []Kind{
 	StoreRestoring, StoreKey, StoreWaiting, StoreDegraded, DiskSlow, Isolated, StoreDown, StoreUnconfirmed,
 	MemberAway, NoQuorum, StoreReadOnly, StandbyMissing, StoreRolledBack, StoreCorrupt, StoreFull, MemberFailed,
 	QuotaFull, DiskLow, FilesLow, FileRefused, CPULow, NetworkFile, SettingsDiffer, StorePartial, StoreUnsafe,
-	InvalidationsUnstored, SpaceScarce, QuotasIgnored,
+	InvalidationsUnstored, SpaceScarce, QuotasIgnored, CompactionDenied,
 }
 
 // Problem is an active problem on a node.
