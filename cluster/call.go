@@ -20,8 +20,8 @@ const (
 	// requests are refused with ErrBusy.
 	maxHandlers  = 32
 	maxLongCalls = 4096
-	// maxRequestBytes is the largest encoded request.
-	maxRequestBytes = 256 << 10
+	// maxRequestBytes is the largest encoded request. It leaves room in a frame for the sender and the method.
+	maxRequestBytes = maxReplyBytes - 4<<10
 	// maxReplyBytes is the largest reply that fits in a frame.
 	maxReplyBytes = maxStreamBytes - sealOverhead - 1
 	// smallReplyBytes is the largest reply that is queued like a batch, without waiting for an idle connection. Even if

@@ -1515,7 +1515,8 @@ paths:
         If an owner has no value, one client gets `load`, and the others get `pending`. After three seconds, and then at
         doubling intervals, another client gets `load`.
 
-        Once the response has 200 KiB of values, the remaining ones are also `pending`.
+        A value is also `pending` if it would take the response beyond 200 KiB, unless it is the first. A get waits for up
+        to a second for a write of its key.
       requestBody:
         required: true
         content:
@@ -1528,6 +1529,12 @@ paths:
                   properties:
                     keys: { type: array, minItems: 1, maxItems: 100, items: { $ref: "#/components/schemas/CacheScope" } }
                     wait: { type: boolean, description: "If all keys are pending, wait for up to a second." }
+                    version:
+                      type: integer
+                      enum: [1, 2]
+                      description: |
+                        With 2, the client understands `integer` and `private`. Otherwise it may keep each value that it
+                        gets, and an integer is a miss.
       responses:
         "200":
           description: An item for each key, in order.
@@ -1543,8 +1550,10 @@ paths:
                       type: object
                       required: [status]
                       properties:
-                        status: { type: string, enum: [hit, load, pending], description: Only a hit has the other fields. }
+                        status: { type: string, enum: [hit, load, pending], description: Only a hit has a value. }
+                        private: { type: boolean, description: "The client must not keep the value, or what it loads." }
                         value: { type: string, contentEncoding: base64 }
+                        integer: { type: integer, description: In place of `value`. }
                         tags: { type: array, items: { $ref: "#/components/schemas/CacheScope" } }
                         epoch: { type: integer, default: 0, description: At which the value is valid. }
                         ttlMs: { type: integer, description: What is left of the TTL. }
@@ -1571,9 +1580,10 @@ paths:
     post:
       operationId: putInApplicationCache
       security: [{ token: [write] }]
-      summary: Replace values
+      summary: Set, add, increment, touch or delete values
       description: |
-        Invalidates the keys, and then offers each value, unless another purge of one of its scopes has followed `since`.
+        The owner of each key runs its writes one at a time. [The client specification](reference/clients.md#writes)
+        explains each `op`. After a 503, each item may have been applied or not.
       requestBody:
         required: true
         content:
@@ -1583,9 +1593,18 @@ paths:
                 - { $ref: "#/components/schemas/CacheFill" }
                 - type: object
                   properties:
+                    op:
+                      type: string
+                      enum: [set, put, add, incr, touch, delete, deleteLoaded]
+                      default: put
+                      description: "`put` leaves a key empty if one of its scopes has been changed after `since`."
                     afterMiss:
                       type: boolean
-                      description: Makes the put a fill. It invalidates a key only if another client has filled a different value.
+                      description: Only for `put`, which then takes only deletes and invalidations for changes.
+                    id:
+                      type: string
+                      maxLength: 64
+                      description: Random, and the same in all attempts of a write. Only `put` may lack it.
       responses:
         "200":
           description: An item for each key, in order.
@@ -1593,14 +1612,23 @@ paths:
             application/json:
               schema:
                 type: object
-                required: [items]
+                required: [epoch, items]
                 properties:
+                  epoch: { type: integer, description: A client that is behind it must check before its next read. }
                   items:
                     type: array
                     items:
                       type: object
+                      required: [status]
                       properties:
-                        epoch: { type: integer, description: At which the client may keep its value. Absent if it is dropped. }
+                        status:
+                          type: string
+                          enum: [stored, dropped, deleted, exists, missing, notInteger, overflow, stale]
+                          description: After `stale`, which needs an `id`, the client checks, and sends the item again.
+                        integer: { type: integer, format: int64, description: "The sum, after `incr`." }
+                        epoch:
+                          type: integer
+                          description: At which the client may keep its stored value. Only without an `id`.
         "400": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
   /v1/application-caches/invalidate:
@@ -1956,7 +1984,7 @@ components:
       allOf:
         - { $ref: "#/components/schemas/CacheHeader" }
         - type: object
-          description: At most 240 KiB of JSON.
+          description: At most 1,280 KiB of JSON, and 960 KiB of values and tags.
           required: [items]
           properties:
             items:
@@ -1971,13 +1999,17 @@ components:
                   value:
                     type: string
                     contentEncoding: base64
-                    description: 1 byte to 128 KiB. Absent if the load has failed, or if its value stays in the process.
+                    description: 1 byte to 901 KiB. Absent if the load has failed, or if its value stays in the process.
+                  integer: { type: integer, format: int64, description: "In place of `value`. For `incr`, what to add." }
                   digest:
                     type: string
                     contentEncoding: base64
                     description: The SHA-256 hash of a value that stays in the process, in place of `value`.
                   tags: { type: array, maxItems: 256, items: { $ref: "#/components/schemas/CacheScope" } }
-                  ttlMs: { type: integer, minimum: 1, description: Required with a value or a digest. Cut to 28 days. }
+                  ttlMs:
+                    type: integer
+                    minimum: 0
+                    description: Must be positive with a value, an integer or a digest, except in `add` and `incr`. Cut to 28 days.
     MessageHead:
       type: object
       required: [id]

@@ -63,17 +63,21 @@ func (c Call) fillCache() error {
 	return c.noContent()
 }
 
-// putCached replaces values.
+// putCached runs a write, such as a set or an increment.
 func (c Call) putCached() error {
 	var req appcache.PutRequest
 	if err := c.readLimitedJSON(&req, appcache.MaxBodyBytes); err != nil {
 		return err
 	}
-	items, err := c.api.Caches.Put(c.Context(), c.tenant.Space, req)
+	reply, err := c.api.Caches.Put(c.Context(), c.tenant.Space, req)
+	if errors.Is(err, appcache.ErrNoOwner) {
+		return problem.New(http.StatusServiceUnavailable, "cache-unavailable", "The cache cannot run this write now",
+			"%v. It may have been applied. Send it again with the same id; \"klatch status\" names the cause.", err).Retry(1)
+	}
 	if err != nil {
 		return cacheProblem(c.purgeProblem(err))
 	}
-	return c.writeJSON(http.StatusOK, map[string]any{"items": items})
+	return c.writeJSON(http.StatusOK, reply)
 }
 
 // invalidateCached invalidates keys, tags or whole caches, by their scopes.

@@ -8,7 +8,9 @@
 //   - Get asks the owner of a key (see [cluster.Owner]) for its value. If the owner has none, one client gets a lease
 //     to load the value, and the others wait (Nishtala et al., "Scaling Memcache at Facebook", 2013).
 //   - Fill gives the owner that value, unless an invalidation has overtaken the load.
-//   - Invalidate is a purge. Put is a purge and a fill (put.go).
+//   - Put runs a write, such as a set or an increment, at the key's owner (register.go).
+//   - Invalidate is a purge.
+//   - Join and Leave move the written values to their new owners (handover.go).
 //
 // All application caches of a tenant share one purge epoch. One check therefore covers them all, and no number of
 // names adds records to the store. Values never reach the store, and no node ever waits for a client.
@@ -16,18 +18,17 @@ package appcache
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"klatch/cluster"
 	"klatch/internal/clock"
 	"klatch/internal/purge"
 	"klatch/proto"
-	"klatch/store"
 )
 
 // storeWait is how long a call waits for the store's purge generations. If they are late, the client does better to run
@@ -50,12 +51,20 @@ type Service struct {
 	opts  Options
 	names names
 	owner *owner
+	moves moves
+
+	gets   operation[getCall, Item]
+	fills  operation[fillCall, outcome]
+	writes operation[writeCall, written]
 }
 
 // New returns a service without any values.
 func New(opts Options) *Service {
 	s := &Service{opts: opts}
 	s.owner = newOwner(opts.Purges, &s.names, opts.MaxBytes)
+	s.gets = operation[getCall, Item]{s, getMethod, s.owner.get}
+	s.fills = operation[fillCall, outcome]{s, fillMethod, s.owner.fill}
+	s.writes = operation[writeCall, written]{s, writeMethod, s.owner.write}
 	return s
 }
 
@@ -140,7 +149,7 @@ func (s *Service) Check(ctx context.Context, tenant string, req CheckRequest) (C
 	if err != nil {
 		return CheckReply{}, fmt.Errorf("check: %w", err)
 	}
-	changes, err := s.opts.Purges.Changes(ctx, Space(tenant), req.Epoch)
+	changes, err := s.opts.Purges.Changes(ctx, Space(tenant), req.Epoch, isNoClaim)
 	if err != nil {
 		return CheckReply{}, fmt.Errorf("check: %w", err)
 	}
@@ -160,16 +169,8 @@ func (s *Service) Invalidate(ctx context.Context, tenant string, scopes []string
 	if err := validateScopes("scopes", scopes, 1, purge.MaxScopes); err != nil {
 		return err
 	}
-	_, err := s.invalidate(ctx, tenant, scopes)
+	_, err := s.owner.invalidate(ctx, 0, tenant, scopes)
 	return err
-}
-
-func (s *Service) invalidate(ctx context.Context, tenant string, scopes []string) (purge.Receipt, error) {
-	receipt, err := s.opts.Purges.Invalidate(ctx, Space(tenant), scopes...)
-	if err != nil && errors.Is(err, ctx.Err()) {
-		err = fmt.Errorf("%w: %w", store.ErrAmbiguous, err)
-	}
-	return receipt, err
 }
 
 // Renew implements purge.Options.Renew. It ignores a space that has no application caches.
@@ -179,8 +180,12 @@ func (s *Service) Renew(space string) {
 	}
 }
 
-// Run frees the memory of expired and invalidated values and leases once a minute, until ctx is done.
+// Run ends other nodes' claims as needed, and frees the memory of expired and invalidated values and leases once a
+// minute, until ctx is done.
 func (s *Service) Run(ctx context.Context) {
+	var tasks sync.WaitGroup
+	defer tasks.Wait()
+	tasks.Go(func() { s.owner.endRivalClaims(ctx) })
 	for clock.AwaitTick(ctx, time.Minute) == nil {
 		s.owner.sweep(func(string) bool { return true })
 		s.names.sweep()

@@ -172,7 +172,7 @@ func TestCheckResetsEpochsOfUnknownOrigin(t *testing.T) {
 				t.Errorf("Check(%v) = %+v, %v, want reset %v", position, got, err, reset)
 			}
 			if reset {
-				foreign := request{t, c.nodes[1], Header{products, position, &position.Epoch}}
+				foreign := request{t, c.nodes[1].Service, Header{products, position, &position.Epoch}}
 				foreign.fill(keyScope("other"), "foreign")
 			}
 		}
@@ -200,7 +200,7 @@ func TestCheckListsFailedInvalidationUntilItIsStored(t *testing.T) {
 
 func TestOwnerThatRefusesCallsLeavesItsKeysToTheNext(t *testing.T) {
 	onCluster(t, func(_ *testing.T, c *testCluster, key string) {
-		c.muxes[2] = cluster.Mux{}
+		c.nodes[2].mux = new(cluster.Mux)
 		c.begin(0).want(key, "load")
 		c.begin(1).want(key, "pending")
 		c.begin(0).fill(key, "value")
@@ -210,7 +210,6 @@ func TestOwnerThatRefusesCallsLeavesItsKeysToTheNext(t *testing.T) {
 
 func TestValuesExpire(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *testCluster, key string) {
-		go c.nodes[2].Run(t.Context())
 		c.begin(0).fill(key, "value")
 		c.begin(0).want(c.ownedBy(2), "value")
 		time.Sleep(12 * time.Minute)
@@ -228,7 +227,7 @@ func TestFloodsStayWithinMemory(t *testing.T) {
 		r, node := c.begin(0), c.nodes[0]
 		for i := range 5000 {
 			r.Cache = fmt.Sprint(i)
-			r.want(keyScope("abandoned"), "load")
+			r.want(keyScope(fmt.Sprint("abandoned", i)), "load")
 			r.fill(keyScope(i), strings.Repeat("x", 1000))
 		}
 		if bytes, names := node.Bytes(), len(node.Summaries(tenant)); bytes > maxBytes || names > maxNames+1 {

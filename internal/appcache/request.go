@@ -5,7 +5,9 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
+	"time"
 	"unicode"
 	"unicode/utf8"
 )
@@ -13,11 +15,13 @@ import (
 // The limits of a request.
 const (
 	MaxNameBytes  = 128       // of an application or a cache
-	MaxKeys       = 100       // in a get or a fill; also the caches in a check's Hits
+	MaxKeys       = 100       // in a get, a fill or a put; also the caches in a check's Hits
 	MaxTags       = 256       // of one value
-	MaxValueBytes = 128 << 10 // a larger value stays in the client's process
-	// MaxBodyBytes limits a request's JSON. A fill of this size still fits into one call to a peer.
-	MaxBodyBytes = 240 << 10
+	MaxValueBytes = 901 << 10 // 900 KiB, and room for a client's signature
+	// maxItemsBytes limits all values and tags of a request, so that it fits into one call to a peer.
+	maxItemsBytes = 960 << 10
+	// MaxBodyBytes limits a request's JSON, in which the values are base64.
+	MaxBodyBytes = maxItemsBytes * 4 / 3
 )
 
 // ErrInvalid reports a malformed request, which has changed nothing.
@@ -90,7 +94,7 @@ func (r CheckRequest) validate() error {
 	return validateName("application", r.Application)
 }
 
-// Header is the common part of a get and a fill.
+// Header is the common part of a get, a fill and a put.
 type Header struct {
 	Name
 	Position // the client's latest
@@ -112,11 +116,19 @@ type GetRequest struct {
 	Keys []string `json:"keys"` // their scopes
 	// Wait lets the reply wait for up to a second, if other clients are loading all of the keys.
 	Wait bool `json:"wait"`
+	// Version is 2 if the client understands [Item.Integer] and [Item.Private]. Any other client may keep each value
+	// that it gets, and an integer is a miss for it.
+	Version int `json:"version"`
 }
+
+func (r GetRequest) understandsWrites() bool { return r.Version >= 2 }
 
 func (r GetRequest) validate() error {
 	if err := validateScopes("keys", r.Keys, 1, MaxKeys); err != nil {
 		return err
+	}
+	if r.Version < 0 || r.Version > 2 {
+		return fmt.Errorf("%w: version must be 1 or 2", ErrInvalid)
 	}
 	return r.Header.validate()
 }
@@ -131,13 +143,18 @@ const (
 	Pending Status = "pending" // the client must repeat the request
 )
 
-// Item is the reply to a get for one key. Only a hit has more than a status.
+// Item is the reply to a get for one key.
 type Item struct {
-	Status Status   `json:"status"`
-	Value  []byte   `json:"value,omitempty"`
-	Tags   []string `json:"tags,omitempty"`  // their scopes
-	Epoch  uint64   `json:"epoch,omitempty"` // at which the value is valid; at least the client's
-	TTL    int64    `json:"ttlMs,omitempty"` // what is left of it, in milliseconds
+	Status Status `json:"status"`
+	// Private forbids the client to keep the value of a hit, or the result of its own load.
+	Private bool `json:"private,omitempty"`
+
+	// Only a hit has these fields.
+	Value   []byte   `json:"value,omitempty"`
+	Integer *int64   `json:"integer,omitempty"` // in place of Value
+	Tags    []string `json:"tags,omitempty"`    // their scopes
+	Epoch   uint64   `json:"epoch,omitempty"`   // at which the value is valid; at least the client's
+	TTL     int64    `json:"ttlMs,omitempty"`   // what is left of it, in milliseconds
 }
 
 // FillRequest reports the results of loads.
@@ -146,37 +163,65 @@ type FillRequest struct {
 	Items []Fill `json:"items"`
 }
 
-// Fill is the result of the load of one key.
+// Fill is the result of the load of one key, or an item of a put. It has at most one of Value, Integer and Digest, and
+// none if the load has failed.
 type Fill struct {
-	Key string `json:"key"` // its scope
-	// Value is empty if the load has failed, or if its result cannot be shared.
-	Value []byte `json:"value"`
-	// Digest is the SHA-256 hash of a value that cannot be shared. With it, the owner notices a put of another value.
+	Key     string `json:"key"` // its scope
+	Value   []byte `json:"value"`
+	Integer *int64 `json:"integer"`
+	// Digest is the SHA-256 hash of a value that is too large to share. Other clients then do not wait for its loads.
 	Digest []byte   `json:"digest"`
 	Tags   []string `json:"tags"`  // their scopes
 	TTL    int64    `json:"ttlMs"` // in milliseconds
 }
 
+// isShared reports whether f has a value that other clients can get.
+func (f Fill) isShared() bool { return len(f.Value) > 0 || f.Integer != nil }
+
 // hasResult reports whether the load has succeeded.
-func (f Fill) hasResult() bool { return len(f.Value) > 0 || len(f.Digest) > 0 }
+func (f Fill) hasResult() bool { return f.isShared() || len(f.Digest) > 0 }
+
+// expires returns the end of f's TTL.
+func (f Fill) expires(now time.Time) time.Time {
+	return now.Add(time.Duration(min(f.TTL, maxTTL.Milliseconds())) * time.Millisecond)
+}
+
+func (f Fill) validate() error {
+	switch {
+	case len(f.Value) > MaxValueBytes:
+		return fmt.Errorf("%w: a value has more than %d bytes", ErrInvalid, MaxValueBytes)
+	case len(f.Value) > 0 && f.Integer != nil:
+		return fmt.Errorf("%w: an integer takes the place of the value", ErrInvalid)
+	case len(f.Digest) > 0 && (len(f.Digest) != sha256.Size || f.isShared()):
+		return fmt.Errorf("%w: a digest has %d bytes, and takes the place of the value", ErrInvalid, sha256.Size)
+	case f.TTL < 0:
+		return fmt.Errorf("%w: ttlMs must not be negative", ErrInvalid)
+	}
+	return validateScopes("tags", f.Tags, 0, MaxTags)
+}
 
 func (r FillRequest) validate() error {
+	if slices.ContainsFunc(r.Items, func(f Fill) bool { return f.hasResult() && f.TTL == 0 }) {
+		return fmt.Errorf("%w: a value or a digest needs a positive ttlMs", ErrInvalid)
+	}
+	return r.validateItems()
+}
+
+// validateItems checks what a fill has in common with all kinds of put.
+func (r FillRequest) validateItems() error {
 	if err := validateScopes("items", r.keys(), 1, MaxKeys); err != nil {
 		return err
 	}
+	size := 0
 	for _, f := range r.Items {
-		if err := validateScopes("tags", f.Tags, 0, MaxTags); err != nil {
+		if err := f.validate(); err != nil {
 			return err
 		}
-		if len(f.Value) > MaxValueBytes {
-			return fmt.Errorf("%w: a value has more than %d bytes; keep it in the process", ErrInvalid, MaxValueBytes)
-		}
-		if len(f.Digest) > 0 && (len(f.Digest) != sha256.Size || len(f.Value) > 0) {
-			return fmt.Errorf("%w: a digest has %d bytes, and takes the place of the value", ErrInvalid, sha256.Size)
-		}
-		if f.hasResult() && f.TTL <= 0 {
-			return fmt.Errorf("%w: a value or a digest needs a positive ttlMs", ErrInvalid)
-		}
+		size += len(f.Value) + len(f.Tags)*scopeLength
+	}
+	if size > maxItemsBytes {
+		return fmt.Errorf("%w: the values and tags have more than %d bytes; send them in several calls",
+			ErrInvalid, maxItemsBytes)
 	}
 	return r.Header.validate()
 }

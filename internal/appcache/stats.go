@@ -19,6 +19,8 @@ var Other = Name{"(other)", "(other)"}
 // figures are the counters of one cache on this node. The node that a client calls counts the reads, and the owner of a
 // key counts the rest.
 type figures struct {
+	name Name
+
 	localHits, sharedHits, misses atomic.Uint64
 	stored, dropped               atomic.Uint64 // fills
 	entries, bytes                atomic.Int64
@@ -59,7 +61,7 @@ func (n *names) of(tenant string, name Name) *figures {
 		name = Other
 	}
 	if caches[name] == nil {
-		caches[name] = new(figures)
+		caches[name] = &figures{name: name}
 	}
 	caches[name].used = true
 	return caches[name]
@@ -133,7 +135,7 @@ func (s *Service) Summaries(tenant string) (all []Summary) {
 }
 
 // Bytes returns the approximate memory of all values and leases.
-func (s *Service) Bytes() uint64 { return s.owner.entries.WeightedSize() }
+func (s *Service) Bytes() uint64 { return s.owner.bytes() }
 
 // WriteMetrics writes the metrics of all caches. Caches of different tenants with the same names are added up.
 func (s *Service) WriteMetrics(out metrics.Writer) {
@@ -161,6 +163,6 @@ func (s *Service) WriteMetrics(out metrics.Writer) {
 		out.Gauge("klatch_application_cache_entries",
 			"Values of an application cache on this node.", float64(entries), labels...)
 		out.Gauge("klatch_application_cache_bytes",
-			"Estimated memory of an application cache's values and leases on this node.", float64(bytes), labels...)
+			"Estimated memory of an application cache's values on this node.", float64(bytes), labels...)
 	}
 }

@@ -30,7 +30,8 @@ import (
 //
 // It stops in another order than the reverse, because no write may be lost or go unannounced:
 //
-//  1. Report not ready. If the stop is planned, keep serving until the load balancers have noticed.
+//  1. Report not ready. If the stop is planned, keep serving until the load balancers have noticed, and then hand the
+//     application caches' values over to the peers.
 //  2. Finish the requests in flight, and end the background tasks.
 //  3. Close the services. They release their locks, for which they need the store and the peers.
 //  4. Leave the cluster. After that, a write would invalidate no peer's cache.
@@ -233,6 +234,9 @@ func (n *Node) becomeReady(ctx context.Context) {
 		return
 	}
 	n.checkCluster()
+	if err := n.appCaches.Join(ctx); err != nil && ctx.Err() == nil {
+		n.logger.Info("some values of the application caches have not moved to this node", zap.Error(err))
+	}
 	if n.state.CompareAndSwap(uint32(proto.Joining), uint32(proto.Ready)) {
 		n.cluster.SetState(proto.Ready)
 		if n.Draining() { // draining began concurrently
@@ -272,6 +276,9 @@ func (n *Node) drain(waitForBalancers bool) {
 		case <-time.After(n.config.DrainGrace):
 		case <-n.leaving: // a second leave request skips the grace period
 		}
+	}
+	if err := n.appCaches.Leave(context.Background()); err != nil {
+		n.logger.Info("some values of the application caches have not moved to other nodes", zap.Error(err))
 	}
 }
 

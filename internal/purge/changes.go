@@ -2,7 +2,6 @@ package purge
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"sort"
 
@@ -63,10 +62,22 @@ func (l *log) add(record proto.PurgeRecord, known, floor uint64) {
 // covers reports whether the log has all purges after epoch.
 func (l *log) covers(epoch uint64) bool { return l.limit > 0 && epoch >= l.from }
 
-// after returns the generations above epoch.
-func (l *log) after(epoch uint64) []logEntry {
+// purgedAfter returns the generations above epoch of the wanted scopes, unless there are more than MaxScopes.
+func (l *log) purgedAfter(epoch uint64, wanted func(string) bool) (purged map[string]uint64, tooMany bool) {
 	first := sort.Search(len(l.entries), func(i int) bool { return l.entries[i].epoch > epoch })
-	return l.entries[first:]
+	for _, e := range l.entries[first:] {
+		if !wanted(e.scope) {
+			continue
+		}
+		if purged == nil {
+			purged = map[string]uint64{}
+		}
+		purged[e.scope] = e.epoch
+		if len(purged) > MaxScopes {
+			return nil, true
+		}
+	}
+	return purged, false
 }
 
 // CatchUp reads the store unless this node has seen epoch there. That epoch comes from another node, which may have
@@ -95,30 +106,60 @@ type Changes struct {
 	AllPurged, AllUnstored bool
 }
 
-// Changes returns what has been purged between since and the [Register.Current] epoch, up to MaxScopes of each kind.
-func (r *Register) Changes(ctx context.Context, tenant string, since uint64) (Changes, error) {
+// Changes returns what has been purged between since and the [Register.Current] epoch, up to MaxScopes of each kind. It
+// lists only the scopes for which wanted returns true.
+func (r *Register) Changes(ctx context.Context, tenant string, since uint64, wanted func(string) bool) (Changes, error) {
 	if _, err := r.Current(ctx, tenant); err != nil {
 		return Changes{}, err
 	}
 	t := r.tenant(tenant)
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	entries := t.log.after(since)
-	changes := Changes{
-		Epoch:       t.epoch,
-		AllPurged:   !t.log.covers(since) || len(entries) > MaxScopes,
-		AllUnstored: t.unstored[whole] != nil || len(t.unstored) > MaxScopes,
+	changes := Changes{Epoch: t.epoch, AllPurged: true}
+	if t.log.covers(since) {
+		changes.Purged, changes.AllPurged = t.log.purgedAfter(since, wanted)
 	}
-	if !changes.AllPurged && len(entries) > 0 {
-		changes.Purged = make(map[string]uint64, len(entries))
-		for _, e := range entries {
-			changes.Purged[e.scope] = e.epoch
+	for scope := range t.unstored {
+		if scope == whole || len(changes.Unstored) > MaxScopes {
+			break
+		}
+		if wanted(scope) {
+			changes.Unstored = append(changes.Unstored, scope)
 		}
 	}
-	if !changes.AllUnstored {
-		changes.Unstored = slices.Collect(maps.Keys(t.unstored))
+	if t.unstored[whole] != nil || len(changes.Unstored) > MaxScopes {
+		changes.Unstored, changes.AllUnstored = nil, true
 	}
 	return changes, nil
+}
+
+// History is what a node knows about the purges of one scope, in a tenant that Options.Logged selects.
+type History struct {
+	Epoch uint64 // the highest that the node has seen in the store
+	Last  uint64 // the scope's generation at that epoch; zero if it has none above Horizon
+	// Horizon is the epoch up to which the node may not know the scope's purges, because they have been compacted.
+	Horizon uint64
+	Floor   uint64 // the same for the store, and so for a node that starts now
+	// Settled is the epoch of this node's last successful [Register.Invalidate]. Any node whose [Register.Current]
+	// begins from now on returns at least that.
+	Settled  uint64
+	Unstored bool // a purge of the scope has failed, and is being retried
+}
+
+// History returns what this node knows about a scope. It consults only local state, like [Register.Alive].
+func (r *Register) History(tenant, scope string) History {
+	t := r.tenant(tenant)
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.history(scope)
+}
+
+// history is [Register.History] for a caller that holds t.mu.
+func (t *tenant) history(scope string) History {
+	return History{
+		Epoch: t.epoch, Last: max(t.scopes[scope], t.log.last[scope]), Horizon: min(t.floor, t.log.from),
+		Floor: t.floor, Settled: t.settled, Unstored: t.unstored[scope] != nil || t.unstored[whole] != nil,
+	}
 }
 
 // Advance is like [Register.Alive], and also returns the highest stored epoch at which the object is valid. A
@@ -147,7 +188,11 @@ func (t *tenant) previous(head proto.PurgeRecord, scopes []string) map[string]ui
 	}
 	previous := make(map[string]uint64, len(scopes))
 	for _, scope := range scopes {
-		previous[scope] = max(t.scopes[scope], t.floor, head.Floor)
+		h := t.history(scope)
+		previous[scope] = max(h.Last, h.Horizon)
+		if head.Floor > t.epoch { // it covers purges that this node has not seen
+			previous[scope] = head.Floor
+		}
 	}
 	for _, g := range head.Generations {
 		if epoch, ok := previous[g.Scope]; ok {

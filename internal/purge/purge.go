@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"klatch/internal/clock"
@@ -46,7 +47,9 @@ type request struct {
 	scopes    []string
 	forwarded bool // by a peer, which announces the purge itself
 	paced     bool
-	waits     bool // for room in the queue
+	waits     bool          // for room in the queue
+	timeout   time.Duration // see Register.InvalidateWithin; zero for none
+	stored    atomic.Bool   // only the peers' confirmations are outstanding
 
 	outcome     outcome // set before Finish, like unconfirmed
 	unconfirmed []string
@@ -73,10 +76,18 @@ func (r *Register) PurgePaced(ctx context.Context, tenant string, scopes ...stri
 //
 // Unlike [Register.Purge], it waits for room in the queue. If the purge is not stored, Invalidate returns the error,
 // and has the purge retried; see retry.go. The receipt is that of the last MaxScopes scopes.
-func (r *Register) Invalidate(ctx context.Context, tenant string, scopes ...string) (receipt Receipt, err error) {
+func (r *Register) Invalidate(ctx context.Context, tenant string, scopes ...string) (Receipt, error) {
+	return r.InvalidateWithin(ctx, 0, tenant, scopes...)
+}
+
+// InvalidateWithin is like [Register.Invalidate], but fails with store.ErrAmbiguous unless each write is stored within
+// timeout. Zero means no limit. The wait for the other nodes does not count.
+func (r *Register) InvalidateWithin(
+	ctx context.Context, timeout time.Duration, tenant string, scopes ...string,
+) (receipt Receipt, err error) {
 	confirmed := true
 	for chunk := range slices.Chunk(scopes, MaxScopes) {
-		receipt, err = r.purge(ctx, tenant, &request{scopes: chunk, waits: true})
+		receipt, err = r.purge(ctx, tenant, &request{scopes: chunk, waits: true, timeout: timeout})
 		if errors.Is(err, ErrInvalid) {
 			return Receipt{}, err
 		}
@@ -86,10 +97,19 @@ func (r *Register) Invalidate(ctx context.Context, tenant string, scopes ...stri
 		}
 		confirmed = confirmed && len(receipt.Unconfirmed) == 0
 	}
-	if confirmed || r.tenant(tenant).stale.Load() {
+	t := r.tenant(tenant)
+	if t.stale.Load() {
 		return receipt, nil
 	}
-	return receipt, r.engine.Settle(ctx)
+	if !confirmed {
+		if err := r.engine.Settle(ctx); err != nil {
+			return receipt, err
+		}
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.settled = max(t.settled, receipt.Epoch)
+	return receipt, nil
 }
 
 func (r *Register) purge(ctx context.Context, tenant string, one *request) (Receipt, error) {
@@ -116,6 +136,17 @@ func validate(scopes []string) error {
 
 // enqueue queues a request for the tenant's next write, and waits until it is finished.
 func (r *Register) enqueue(ctx context.Context, t *tenant, one *request) error {
+	if one.timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithCancel(ctx)
+		defer cancel()
+		timer := time.AfterFunc(one.timeout, func() {
+			if !one.stored.Load() {
+				cancel()
+			}
+		})
+		defer timer.Stop()
+	}
 	idle, err := t.queue.Add(one)
 	if one.waits && errors.Is(err, batch.ErrFull) {
 		idle, err = t.queue.AddWait(ctx, one)
@@ -160,6 +191,7 @@ func (r *Register) commit(t *tenant) {
 			if one.forwarded || err != nil {
 				one.Finish(err)
 			} else {
+				one.stored.Store(true)
 				own = append(own, one)
 			}
 		}

@@ -36,6 +36,8 @@ type tenant struct {
 	readAt time.Time         // start of the last successful read
 	log    log               // see changes.go
 
+	settled uint64 // see History.Settled
+
 	announced    map[string]announced // notified generations not yet seen in the store, by scope
 	latest       uint64               // highest epoch, stored or notified
 	received     uint64               // number of notifications applied

@@ -1,0 +1,59 @@
+package appcache
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestHandoverKeepsWrittenValuesAndResults(t *testing.T) {
+	together := func(steps ...func()) {
+		var all sync.WaitGroup
+		for _, step := range steps {
+			all.Go(step)
+		}
+		all.Wait()
+	}
+	for name, change := range map[string]func(c *testCluster){
+		"join":                 func(c *testCluster) { c.join(time.Second) },
+		"leave":                func(c *testCluster) { c.nodes[2].leave() },
+		"join and leave again": func(c *testCluster) { c.join(0).leave() },
+		"rolling restart": func(c *testCluster) {
+			for _, n := range c.running() {
+				n.leave()
+				c.join(100 * time.Millisecond)
+			}
+		},
+		"two join":  func(c *testCluster) { together(func() { c.join(0) }, func() { c.join(0) }) },
+		"two leave": func(c *testCluster) { together(c.nodes[1].leave, c.nodes[2].leave) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, 3, 64<<20)
+				padding := strings.Repeat("x", 100<<10) // for several pages
+				var increments []PutRequest
+				for i := range 60 {
+					r := c.begin(i % 3)
+					r.write(Set, keyScope(i), fmt.Sprint(padding, i), "stored", teaTag)
+					r.write(Add, keyScope(fmt.Sprint("count", i)), "0", "stored")
+					increments = append(increments, putOf(r.Header, Incr, itemOf(keyScope(fmt.Sprint("count", i)), "1")))
+					r.send(increments[i])
+				}
+				change(c)
+				nodes := c.running()
+				for i := range 60 {
+					r := request{t: t, node: nodes[i%len(nodes)].Service, Header: Header{Name: products}}
+					r.check()
+					r.want(keyScope(i), fmt.Sprint(padding, i))
+					if got := r.send(increments[i]); got != "1" {
+						t.Errorf("a repeated incr = %s, want 1", got)
+					}
+					r.write(Incr, keyScope(fmt.Sprint("count", i)), "1", "2")
+				}
+			})
+		})
+	}
+}

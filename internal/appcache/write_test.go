@@ -1,0 +1,384 @@
+package appcache
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"klatch/cluster"
+	"klatch/internal/testkit/fake"
+	"klatch/store"
+)
+
+func TestWritesActLikeRedis(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *testCluster, key string) {
+		for i, step := range []struct {
+			op                 Op
+			value, status, get string
+		}{
+			{Incr, "1", "missing", "load"}, {Touch, "", "missing", "load"}, {Delete, "", "missing", "load"},
+			{Add, "on", "stored", "on"}, {Add, "off", "exists", "on"}, {Incr, "1", "notInteger", "on"},
+			{Set, "off", "stored", "off"}, {Set, "on", "stored", "on"}, {Touch, "", "stored", "on"},
+			{Set, "0", "stored", "0"}, {Incr, "5", "5", "5"}, {Incr, "-7", "-2", "-2"},
+			{Incr, fmt.Sprint(math.MinInt64), "overflow", "-2"}, {Incr, "3", "1", "1"},
+			{Incr, fmt.Sprint(math.MaxInt64), "overflow", "1"},
+			{DeleteLoaded, "", "exists", "1"}, {Delete, "", "deleted", "load"}, {Delete, "", "missing", "load"},
+			{afterMiss, "row", "stored", "row"}, {DeleteLoaded, "", "deleted", "load"},
+			{Put, "row", "stored", "row"}, {DeleteLoaded, "", "deleted", "load"},
+		} {
+			c.begin(i%3).write(step.op, key, step.value, step.status)
+			reader := c.begin((i + 1) % 3)
+			reader.Since = nil
+			reader.want(key, step.get)
+		}
+	})
+}
+
+func TestOverlappingWritesRunOneAtATime(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *testCluster, key string) {
+		c.store.Inject(writes, fake.Delay(5*time.Millisecond))
+		together := func(op Op, value string) map[string]int {
+			var mu sync.Mutex
+			var requests sync.WaitGroup
+			results := map[string]int{}
+			for i := range 30 {
+				requests.Go(func() {
+					r := c.begin(i % 3)
+					got := r.send(putOf(r.Header, op, itemOf(key, value)))
+					mu.Lock()
+					defer mu.Unlock()
+					results[got]++
+				})
+			}
+			requests.Wait()
+			return results
+		}
+		if got := together(Add, "0"); got["stored"] != 1 || got["exists"] != 29 {
+			t.Errorf("add: %v, want one stored", got)
+		}
+		if got := together(Incr, "1"); len(got) != 30 || got["30"] != 1 {
+			t.Errorf("incr: %v, want 1 to 30", got)
+		}
+		if got := together(Delete, ""); got["deleted"] != 1 || got["missing"] != 29 {
+			t.Errorf("delete: %v, want one deleted", got)
+		}
+	})
+}
+
+func TestTouchAndIncrKeepTagsAndSetOnlyTheRightTTL(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *testCluster, key string) {
+		c.begin(0).write(Set, key, "1", "stored", teaTag)
+		time.Sleep(9 * time.Minute)
+		c.begin(0).write(Touch, key, "", "stored")
+		time.Sleep(9 * time.Minute)
+		c.begin(0).write(Incr, key, "1", "2")
+		if got := c.begin(1).item(key, false); got.TTL != 60_000 || len(got.Tags) != 1 {
+			t.Errorf("get = %+v, want one tag and a minute", got)
+		}
+		c.invalidate(1, teaTag)
+		c.begin(0).write(Incr, key, "1", "missing")
+	})
+}
+
+func TestPutLeavesKeyEmptyIfOvertaken(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *testCluster, key string) {
+		for _, op := range []Op{Put, afterMiss} {
+			for _, scope := range []string{key, teaTag, products.Scope()} {
+				for _, value := range []string{"first", "second"} {
+					c.begin(0).write(op, key, value, "stored", teaTag)
+					c.begin(1).want(key, value)
+				}
+				c.begin(0).fill(key, "kept by a client", teaTag) // so that the next put needs a purge
+				slow := c.begin(0)
+				c.deaf.Store(true) // only the put's own purge reveals the other one
+				c.invalidate(1, scope)
+				c.deaf.Store(false)
+				slow.write(op, key, "old", "dropped", teaTag)
+				c.begin(1).wantMiss(key)
+			}
+		}
+	})
+}
+
+func TestSetAfterMissYieldsToDeletesButNotToWrites(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *testCluster, key string) {
+		a, b, old := c.begin(0), c.begin(1), c.begin(2)
+		a.write(afterMiss, key, "a", "stored")
+		b.write(afterMiss, key, "b", "stored")
+		b.write(Put, key, "c", "dropped")
+
+		c.begin(0).write(Delete, key, "", "missing")
+		fresh, second := c.begin(1), c.begin(2)
+		fresh.write(afterMiss, key, "new", "stored")
+		old.write(afterMiss, key, "old", "dropped") // the later set has not hidden the delete
+		c.begin(0).wantMiss(key)
+		second.write(afterMiss, key, "new", "stored") // the dropped set does not count as a delete
+	})
+}
+
+func TestRepeatedDeleteSparesLockButOvertakesLoads(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *testCluster, key string) {
+		loader := c.begin(0)
+		c.begin(1).write(Add, key, "lock", "stored")
+		c.begin(2).write(DeleteLoaded, key, "", "exists")
+		c.begin(1).write(Add, key, "second", "exists")
+		loader.write(afterMiss, key, "uncommitted", "dropped")
+	})
+}
+
+func TestHotCounterAndEqualSetsSkipTheStore(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *testCluster, key string) {
+		wantWrites := func(want int) {
+			t.Helper()
+			if got := int(c.begin(0).Epoch); got != want {
+				t.Errorf("%d purges, want %d", got, want)
+			}
+		}
+		for i := range 100 {
+			c.begin(i%3).write(Set, key, fmt.Sprint(i), "stored")
+			if got := c.begin(0).item(key, false); !got.Private || textOf(got) != fmt.Sprint(i) {
+				t.Fatalf("get = %+v, want a private %d", got, i)
+			}
+		}
+		wantWrites(1)
+		for c.begin(0).item(key, false).Private {
+			continue
+		}
+		for range 100 {
+			time.Sleep(30 * time.Second)
+			c.begin(1).write(Set, key, "99", "stored")
+			c.begin(2).want(key, "99")
+		}
+		wantWrites(1)
+		c.begin(1).write(Incr, key, "1", "100")
+		wantWrites(2)
+	})
+}
+
+func TestWriteReachesEveryValueThatAClientMayKeep(t *testing.T) {
+	for name, keep := range map[string]func(c *testCluster, key string){
+		"a client of version 1": func(c *testCluster, key string) {
+			r := c.begin(0)
+			items, _ := r.node.Get(c.t.Context(), tenant, GetRequest{Header: r.Header, Keys: []string{key}})
+			if items[0].Status != Load {
+				c.t.Errorf("get = %+v, want an integer to be a miss", items)
+			}
+		},
+		"a value that does not decode": func(c *testCluster, key string) { c.begin(0).fill(key, "other") },
+		"the next owner": func(c *testCluster, key string) {
+			defer c.isolate(c.nodes[2], true, time.Hour)()
+			if got := c.begin(0).item(key, false); got.Status != Load || !got.Private {
+				c.t.Errorf("get = %+v, want a private load until the claim has ended", got)
+			}
+			time.Sleep(cluster.MaxLag)
+			if got := c.begin(0).item(key, false); got.Status != Load || got.Private {
+				c.t.Errorf("get = %+v, want a load that may be kept", got)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onCluster(t, func(t *testing.T, c *testCluster, key string) {
+				c.begin(0).write(Set, key, "1", "stored")
+				keep(c, key)
+				before := c.begin(0)
+				before.write(Set, key, "1", "stored")
+				if c.begin(0).Epoch == before.Epoch {
+					t.Error("the set of an equal value has not purged the key")
+				}
+			})
+		})
+	}
+}
+
+func TestAbandonedAttemptChangesNothing(t *testing.T) {
+	for _, later := range []time.Duration{0, time.Hour} {
+		onCluster(t, func(t *testing.T, c *testCluster, key string) {
+			c.begin(0).write(Set, key, "0", "stored")
+			r := c.begin(0)
+			incr := putOf(r.Header, Incr, itemOf(key, "1"))
+			if first, second := r.send(incr), c.begin(1).send(incr); first != "1" || second != "1" {
+				t.Errorf("the attempts have returned %s and %s, want 1", first, second)
+			}
+			for range 12 {
+				time.Sleep(later / 12)
+				c.invalidate(0, keyScope("other"))
+				c.begin(0).write(Touch, key, "", "stored")
+			}
+			if _, err := r.node.Put(t.Context(), tenant, incr); err != nil {
+				t.Error(err)
+			}
+			c.begin(2).want(key, "1")
+		})
+	}
+}
+
+func TestWriteWithoutOwnerInvalidatesOrFails(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *testCluster, key string) {
+		c.begin(0).write(Set, key, "1", "stored")
+		heal := c.isolate(c.nodes[2], true, time.Hour)
+		for _, op := range []Op{Add, Incr, Touch} {
+			r := c.begin(0)
+			if _, err := r.node.Put(t.Context(), tenant, putOf(r.Header, op, itemOf(key, "1"))); !errors.Is(err, ErrNoOwner) {
+				t.Errorf("%s = %v, want ErrNoOwner", op, err)
+			}
+		}
+		c.begin(0).write(Set, key, "abandoned", "dropped")
+		heal() // the owner runs the writes in its socket
+		synctest.Wait()
+		c.begin(2).wantMiss(key)
+	})
+}
+
+func TestSetAfterMissFailsFastAndQuietly(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *testCluster, key string) {
+		c.begin(0).write(Set, key, "old", "stored")
+		c.begin(0).fill(key, "kept by a client")
+		c.store.Inject(writes, fake.Delay(time.Minute))
+		began := time.Now()
+		c.begin(0).write(afterMiss, key, "new", "dropped")
+		c.begin(0).wantMiss(key)
+		if waited := time.Since(began); waited > afterMissTimeout {
+			t.Errorf("the page has waited for %v, want at most %v", waited, afterMissTimeout)
+		}
+		r := c.begin(2)
+		_, err := r.node.Put(t.Context(), tenant, putOf(r.Header, Add, itemOf(key, "lock")))
+		if !errors.Is(err, store.ErrUnavailable) {
+			t.Errorf("add = %v, want ErrUnavailable", err)
+		}
+	})
+}
+
+func TestPutWithoutIDLetsItsClientKeepTheValue(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *testCluster, key string) {
+		put := func(r request, item Fill) *uint64 {
+			reply, err := r.node.Put(t.Context(), tenant,
+				PutRequest{FillRequest: FillRequest{r.Header, []Fill{item}}, AfterMiss: true})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return reply.Items[0].Epoch
+		}
+		digest := func(text string) Fill {
+			sum := sha256.Sum256([]byte(text))
+			return Fill{Key: key, Digest: sum[:], TTL: 1000}
+		}
+		for i, step := range []struct {
+			item  Fill
+			epoch uint64
+		}{{itemOf(key, "a"), 1}, {itemOf(key, "a"), 1}, {itemOf(key, "b"), 2}, {digest("c"), 3}, {digest("c"), 3}} {
+			if got := put(c.begin(i%3), step.item); got == nil || *got != step.epoch {
+				t.Errorf("put %d: epoch = %v, want %d", i, got, step.epoch)
+			}
+		}
+		stale := c.begin(0)
+		c.invalidate(1, key)
+		c.begin(1).write(Set, key, "later", "stored")
+		if got := put(stale, itemOf(key, "stale")); got != nil {
+			t.Errorf("a stale put has the epoch %d, want none", *got)
+		}
+		c.begin(2).wantMiss(key)
+	})
+}
+
+// Each load has another result, and each purge takes long enough for further requests to miss.
+func TestSetsOfHotKeySettle(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *testCluster, key string) {
+		c.store.Inject(writes, fake.Delay(5*time.Millisecond))
+		var requests sync.WaitGroup
+		var lastMiss atomic.Int64
+		for i := range 500 {
+			time.Sleep(10 * time.Millisecond)
+			if i == 50 {
+				c.invalidate(0, key)
+			}
+			requests.Go(func() {
+				r := c.begin(i % 3)
+				miss := r
+				miss.Since = nil
+				if miss.get(key, false) == "load" {
+					lastMiss.Store(int64(i))
+					time.Sleep(time.Second)
+					r.send(putOf(r.Header, afterMiss, itemOf(key, fmt.Sprint("page ", i))))
+				}
+			})
+		}
+		requests.Wait()
+		if last := lastMiss.Load(); last > 155 {
+			t.Errorf("request %d missed, want no miss after the first load that follows the invalidation", last)
+		}
+	})
+}
+
+func TestFullOwnerKeepsFreshValuesAndLeases(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, 8<<20)
+		r := c.begin(0)
+		for i := range 30_000 {
+			r.fill(keyScope(i%10_000), strings.Repeat("x", 1000))
+			r.get(keyScope(i%10_000), false)
+		}
+		for _, want := range []string{"load", "pending"} {
+			for i := range 1000 {
+				r.want(keyScope(fmt.Sprint("missed", i)), want)
+			}
+		}
+		for i := range 40 {
+			c.begin(0).write(Set, keyScope(fmt.Sprint("code", i)), "secret", "stored")
+		}
+		for i := range 40 {
+			c.begin(0).want(keyScope(fmt.Sprint("code", i)), "secret")
+		}
+	})
+}
+
+func TestLargestValuesAreSharedOneForEachReply(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *testCluster, key string) {
+		small := key[1:] + "A"
+		for i := 0; cluster.Owner(c.nodes[0].owners(), small) != "2"; i++ {
+			small = keyScope(fmt.Sprint("small", i))
+		}
+		large := strings.Repeat("x", MaxValueBytes)
+		c.begin(0).write(Set, key, large, "stored")
+		c.begin(0).write(Set, small, "small", "stored")
+		r := c.begin(1)
+		r.want(key, large)
+		items, err := r.node.Get(t.Context(), tenant, GetRequest{Header: r.Header, Keys: []string{small, key}})
+		if err != nil || items[0].Status != Hit || items[1].Status != Pending {
+			t.Errorf("Get = %s, %s, %v, want hit and pending", items[0].Status, items[1].Status, err)
+		}
+	})
+}
+
+func TestMalformedWritesChangeNothing(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *testCluster, key string) {
+		r := c.begin(0)
+		for name, change := range map[string]func(*PutRequest){
+			"unknown op":         func(p *PutRequest) { p.Op = endClaim },
+			"no ID":              func(p *PutRequest) { p.ID = "" },
+			"long ID":            func(p *PutRequest) { p.ID = strings.Repeat("x", maxIDBytes+1) },
+			"set after a miss":   func(p *PutRequest) { p.AfterMiss = true },
+			"no value":           func(p *PutRequest) { p.Items[0].Value = nil },
+			"value and integer":  func(p *PutRequest) { p.Items[0].Integer = new(int64) },
+			"incr of a value":    func(p *PutRequest) { p.Op = Incr },
+			"key twice":          func(p *PutRequest) { p.Items = append(p.Items, p.Items[0]) },
+			"negative TTL":       func(p *PutRequest) { p.Items[0].TTL = -1 },
+			"too large together": func(p *PutRequest) { p.Items = append(p.Items, itemOf(teaTag, string(p.Items[0].Value))) },
+		} {
+			req := putOf(r.Header, Set, itemOf(key, strings.Repeat("x", MaxValueBytes)))
+			change(&req)
+			if _, err := r.node.Put(t.Context(), tenant, req); !errors.Is(err, ErrInvalid) {
+				t.Errorf("%s: got %v, want ErrInvalid", name, err)
+			}
+		}
+		if n := c.store.Calls(writes); n != 0 {
+			t.Errorf("%d writes to the store, want none", n)
+		}
+	})
+}
