@@ -1,87 +1,25 @@
 "use strict";
 
-// Each `process` of these tests is a KlatchCaches with its own connection to one real node. test/applications has the
-// generated history on a cluster.
+// test/applications has the generated history on a cluster.
 
 const assert = require("node:assert/strict");
-const { EventEmitter } = require("node:events");
-const { text } = require("node:stream/consumers");
 const { after, before, describe, test } = require("node:test");
 const { setTimeout: sleep } = require("node:timers/promises");
 const { KlatchStore, MemoryStore } = require("connect-klatch");
 const { KlatchCaches, KlatchError } = require("connect-klatch/cache");
 const express = require("express");
 const { Purges } = require("../lib/cache/purges.js");
+const processes = require("./cache-process.js");
 const { listen, send, startNode } = require("./site.js");
-const { acceptSocket } = require("./sockets.js");
 
-const DOWN = { status: 503, type: "urn:klatch:error:store-unavailable", detail: "down", clusterWide: true };
+const { DOWN, counted, gate, never, slowLoad, until } = processes;
 
 let node;
 before(async () => (node = await startNode()));
 after(() => node.stop());
 
-/**
- * Starts a process of the test's application. A proxy counts its `calls` by operation. `fault(operation)` may return a
- * problem to respond with, and `hold(operation)` a promise for which the node's response waits.
- */
-async function startProcess(t, options) {
-  const p = { calls: {}, lines: [], url: node.url, fault() {}, hold() {} };
-  async function forward(req, res) {
-    if (req.url === "/readyz") return res.end("{}");
-    const operation = req.url.split("/").at(-1);
-    p.calls[operation] = (p.calls[operation] ?? 0) + 1;
-    try {
-      const body = await text(req);
-      const fault = p.fault(operation);
-      if (fault) return res.writeHead(fault.status).end(JSON.stringify(fault));
-      const response = await send(p.url + req.url, { method: req.method, headers: req.headers }, body);
-      await p.hold(operation);
-      res.writeHead(response.status, response.headers).end(response.body);
-    } catch {
-      res.destroy(); // a call in the background has outlived the test
-    }
-  }
-  const nodes = await listen(t, forward, (upgrade) => acceptSocket(upgrade, forward));
-  const log = (line) => p.lines.push(line);
-  p.caches = new KlatchCaches({ application: t.name, nodes, discovery: false, logger: { info: log, warn: log } });
-  t.after(() => p.caches.close());
-  p.cache = p.caches.create("test", options);
-  p.request = (handler) => {
-    const res = Object.assign(new EventEmitter(), { writableEnded: false });
-    return p.caches.middleware()({}, res, () => handler(res).finally(() => (res.writableEnded = true)));
-  };
-  return p;
-}
-
+const startProcess = (t, options) => processes.startProcess(t, node, options);
 const startTwo = (t, options) => Promise.all([startProcess(t, options), startProcess(t, options)]);
-
-function gate() {
-  let open;
-  return Object.assign(new Promise((resolve) => (open = resolve)), { open });
-}
-
-/** Returns a load function that reads `value` at once, and returns it when the test calls `finish`. */
-function slowLoad(value) {
-  const [begun, finished] = [gate(), gate()];
-  const load = () => (begun.open(), finished.then(() => value));
-  return Object.assign(load, { begun, finish: finished.open });
-}
-
-function counted(load) {
-  const wrapper = (...args) => (wrapper.count++, load(...args));
-  wrapper.count = 0;
-  return wrapper;
-}
-
-const never = () => assert.fail("the value should have been cached");
-
-async function until(condition) {
-  for (let tries = 0; !(await condition()); tries++) {
-    assert.ok(tries < 3_000, `still false: ${condition}`);
-    await sleep(10);
-  }
-}
 
 describe("the cache", { concurrency: true, timeout: 60_000 }, () => {
   test("a page of hits in several caches makes one call", async (t) => {
@@ -209,6 +147,7 @@ describe("the cache", { concurrency: true, timeout: 60_000 }, () => {
 
   test("a request loads a key once after each of its invalidations", async (t) => {
     const p = await startProcess(t);
+    p.hold = (operation) => operation === "check" && sleep(300); // so that each check covers three seconds
     await p.request(async () => {
       for (const value of [1, 2, 3]) {
         assert.equal(await p.cache.get("k", () => value), value);
@@ -311,7 +250,7 @@ describe("the cache", { concurrency: true, timeout: 60_000 }, () => {
 
   test("a value that is too large to share stays in the process, and is still invalidated", async (t) => {
     const [a, b] = await startTwo(t);
-    const large = "x".repeat(200_000);
+    const large = "x".repeat(1_000_000);
     await a.cache.get("k", () => large);
     assert.equal(await a.cache.get("k", never), large);
     assert.equal(await b.cache.get("k", () => "own"), "own");
@@ -323,7 +262,7 @@ describe("the cache", { concurrency: true, timeout: 60_000 }, () => {
     const [a, b, c] = await Promise.all([startProcess(t), startProcess(t), startProcess(t)]);
     const filled = gate();
     a.hold = (operation) => operation === "fill" && filled.open();
-    await a.cache.get("k", () => "x".repeat(200_000));
+    await a.cache.get("k", () => "x".repeat(1_000_000));
     await filled;
     const slow = slowLoad("slow");
     const loading = b.cache.get("k", slow);
@@ -444,7 +383,9 @@ describe("the cache", { concurrency: true, timeout: 60_000 }, () => {
       [() => caches.create("a", { maxSize: 1 }), /unknown option maxSize/],
       [() => cache.get(undefined, never), /key must be/],
       [() => cache.get({ id: 1 }, never), /key must be/],
-      [() => cache.get("k"), /needs a function/],
+      [() => cache.get("k", "default"), /needs a function/],
+      [() => cache.set("k", 1, { ttl: -1 }), /ttl must be/],
+      [() => cache.set("k", 1, 60), /options must be/],
       [() => cache.getMany(["k"], () => ["row"]), /must return a Map/],
       [() => cache.get("k", () => new Set()), /cached as JSON/],
       [() => cache.invalidate(NaN), /key must be/],

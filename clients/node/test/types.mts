@@ -42,5 +42,7 @@ console.log(price, many.get(1)?.cents);
 await prices.invalidate([1, 2], 3).catch((error) => error instanceof CacheError && error.code);
 // @ts-expect-error: the load must return the cache's type
 await prices.get(7, () => "free");
+await prices.set(7, null, { ttl: 60 });
+console.log((await prices.get(7))?.cents, (await prices.delete(7)) === true);
 const dated = await caches.create<{ at: Date }[]>("dates").get("k", () => [{ at: new Date() }]);
 console.log(dated[0].at.toUpperCase());

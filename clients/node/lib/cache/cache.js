@@ -4,14 +4,20 @@ const { setTimeout: sleep } = require("node:timers/promises");
 const { LRUCache } = require("lru-cache");
 const { checkOption } = require("../client/errors.js");
 const { Flight } = require("./flight.js");
+const { Misses } = require("./misses.js");
+const { unlessOverdue } = require("./overdue.js");
 const { Scopes, textOf } = require("./scopes.js");
+const { decode, encode, textOfHit, toItem } = require("./values.js");
 
 const MAX_TTL_MS = 28 * 86_400_000; // the nodes forget invalidations soon after that
 const POLL_MS = 100; // the least time between two gets that find all of their keys pending
 const ENTRY_BYTES = 300; // the approximate memory of an entry, without its key, value and scopes
 const SCOPE_BYTES = 50;
 
-/** A value, as JSON. It was valid at `epoch`, which only `purges` can judge; see purges.js. */
+/**
+ * A value, as text. It was valid at `epoch`, which only `purges` can judge; see purges.js. A private entry has no
+ * `purges`, so it is never valid, and never kept.
+ */
 class Entry {
   constructor(text, scopes, purges, epoch, ttlMs) {
     this.text = text;
@@ -35,14 +41,16 @@ class Cache {
   #checks;
   #owners;
   #invalidations;
+  #writes;
+  #logger;
+  #hasWarned = false; // of a value that is too large to set
 
   constructor(application, name, parts, { ttl = 600, tags = () => [], maxBytes = 64 << 20, ...unknown } = {}) {
     checkOption(Object.keys(unknown).length === 0, `unknown option ${Object.keys(unknown)}`);
-    checkOption(typeof ttl === "number" && ttl > 0, "ttl must be a positive number of seconds");
     checkOption(typeof tags === "function", "tags must be a function that returns an array");
     checkOption(Number.isSafeInteger(maxBytes) && maxBytes > 0, "maxBytes must be a positive integer");
     this.#name = name;
-    this.#ttlMs = Math.min(Math.ceil(1000 * ttl), MAX_TTL_MS);
+    this.#ttlMs = toMilliseconds(ttl);
     this.#tags = tags;
     this.#scopes = new Scopes(application, name);
     this.#entries = new LRUCache({ maxSize: maxBytes, sizeCalculation: sizeOf });
@@ -51,17 +59,20 @@ class Cache {
     this.#checks = parts.checks;
     this.#owners = parts.owners;
     this.#invalidations = parts.invalidations;
+    this.#writes = parts.writes;
+    this.#logger = parts.logger;
   }
 
   async get(key, load) {
     const id = textOf("key", key);
-    checkOption(typeof load === "function", "get needs a function that loads the value");
+    checkOption(load === undefined || typeof load === "function", "get needs a function that loads the value");
     const request = this.#requests.current();
     const check = this.#checks.of(request);
     const { firstCheck } = request;
     if (!check.ended) await check.done;
     const hit = this.#hit(id, check);
     if (hit) return decode(hit.text);
+    if (!load) return this.#find(id, request, check);
     const loadMany = async () => new Map([[key, await load(key)]]);
     const entries = await this.#read(new Map([[id, key]]), request, check, firstCheck, loadMany);
     return decode(entries.get(id).text);
@@ -79,6 +90,39 @@ class Cache {
     return new Map(pairs.map(([id, key]) => [key, decode(entries.get(id).text)]));
   }
 
+  async set(key, value, options = {}) {
+    checkOption(options && typeof options === "object", "the options must be an object, such as { ttl: 60 }");
+    const { ttl, ...unknown } = options;
+    checkOption(Object.keys(unknown).length === 0, `unknown option ${Object.keys(unknown)}`);
+    const id = textOf("key", key);
+    const ttlMs = ttl === undefined ? this.#ttlMs : toMilliseconds(ttl);
+    const scopes = [this.#scopes.all, this.#scopes.ofKey(id), ...this.#tagsOf(value, key)];
+    const item = toItem({ key: scopes[1], text: encode(value), tags: scopes.slice(2), ttlMs });
+    const request = this.#requests.current();
+    const miss = request.misses?.take(scopes, request.firstCheck);
+    if (!item) this.#warnOfSize();
+    if (miss) {
+      // This set may be the end of a read, which must neither fail nor wait for long.
+      await unlessOverdue(this.#setAfterMiss(id, item, miss).catch(() => {}));
+    } else if (item) {
+      await this.#write(id, { op: "set" }, item);
+    } else {
+      await this.delete(key);
+      throw new RangeError(this.#tooLarge());
+    }
+  }
+
+  async delete(key) {
+    const id = textOf("key", key);
+    const scope = this.#scopes.ofKey(id);
+    const request = this.#requests.current();
+    try {
+      return (await this.#write(id, { op: "delete" }, { key: scope })) === "deleted";
+    } finally {
+      this.#noteChange(request, [scope]);
+    }
+  }
+
   async invalidate(...keys) {
     await this.#invalidate(keys.flat().map((key) => this.#scopes.ofKey(key)));
   }
@@ -91,8 +135,70 @@ class Cache {
     await this.#invalidate([this.#scopes.all]);
   }
 
-  #invalidate(scopes) {
-    return this.#invalidations.invalidate(scopes, this.#scopes.all);
+  async #invalidate(scopes) {
+    const request = this.#requests.current();
+    try {
+      await this.#invalidations.invalidate(scopes, this.#scopes.all);
+    } finally {
+      this.#noteChange(request, scopes);
+    }
+  }
+
+  /** Records that a request has itself deleted or invalidated scopes. */
+  #noteChange(request, scopes) {
+    request.check = undefined;
+    if (request.firstCheck) (request.misses ??= new Misses()).noteChange(scopes, () => this.#checks.of(request));
+  }
+
+  /** Returns the status of a write. One that fails is retried as an invalidation, so that the old value goes. */
+  async #write(id, header, item, purges) {
+    this.#entries.delete(id);
+    try {
+      return await this.#writes.write({ cache: this.#name, ...header }, { item, purges });
+    } catch (error) {
+      this.#invalidations.retryLater([item.key], this.#scopes.all);
+      throw error;
+    } finally {
+      this.#entries.delete(id); // a get may have been in flight
+    }
+  }
+
+  /** Without an `item`, the value is too large. */
+  async #setAfterMiss(id, item, { since, failed }) {
+    if (!failed && !since.ended) await since.done;
+    if (failed || !since.purges || since.purges !== this.#checks.purges) {
+      this.#invalidations.retryLater([this.#scopes.ofKey(id)], this.#scopes.all);
+    } else if (item) {
+      await this.#write(id, { op: "put", afterMiss: true, since: since.epoch }, item, since.purges);
+    } else {
+      await this.delete(id);
+    }
+  }
+
+  #tooLarge() {
+    return `klatch: a value of over 900 KiB, or with over 256 tags, cannot be set in the cache ${this.#name}`;
+  }
+
+  /** Logs even if `set` throws, because Keyv swallows the error. */
+  #warnOfSize() {
+    if (!this.#hasWarned) this.#logger?.warn(this.#tooLarge());
+    this.#hasWarned = true;
+  }
+
+  /** Returns the owner's value of a key, for a read without a load function. */
+  async #find(id, request, check) {
+    const scopes = [this.#scopes.all, this.#scopes.ofKey(id)];
+    let failed = true;
+    if (check.purges && (await this.#writes.flush(scopes[1]))) {
+      const { purges } = this.#checks;
+      const [item] = await this.#owners.get(this.#header(), [scopes[1]], false);
+      const entry = this.#entryOf(item, scopes, purges);
+      if (entry && this.#isValid(entry)) this.#entries.set(id, entry);
+      if (entry) return decode(entry.text);
+      failed = Boolean(item.failed);
+    }
+    (request.misses ??= new Misses()).add(scopes[1], { check, failed });
+    return undefined;
   }
 
   /** Returns the entry of a key, if a request with this check may use it. */
@@ -113,7 +219,7 @@ class Cache {
    */
   #unkept(id, request, check) {
     const entry = request.check === check ? request.unkept?.get(this.#scopes.ofKey(id)) : undefined;
-    return performance.now() < entry?.expires ? entry : undefined;
+    return performance.now() < entry?.expires && this.#isValid(entry) ? entry : undefined;
   }
 
   /** Reports whether an entry has survived all invalidations that this process knows of. */
@@ -132,14 +238,16 @@ class Cache {
    */
   async #read(keys, request, check, firstCheck, load) {
     const entries = new Map();
+    const { moment } = this.#checks;
+    const unshared = new Set(); // the keys for which another request has got a private hit
     for (let firstRound = true; entries.size < keys.size; firstRound = false) {
       const own = [];
       const joined = [];
       for (const [id, key] of keys) {
         const entry = entries.get(id) ?? this.#hit(id, check) ?? this.#unkept(id, request, check);
-        const flight = this.#flights.get(id);
+        const flight = unshared.has(id) ? undefined : this.#flights.get(id);
         if (entry) entries.set(id, entry);
-        else if (flight && this.#isWorthJoining(flight, check, firstCheck, firstRound)) joined.push(flight);
+        else if (flight && this.#isWorthJoining(flight, check, moment, firstCheck, firstRound)) joined.push(flight);
         else own.push(this.#begin(key, id, firstCheck));
       }
       await Promise.all([this.#fly(own, check, firstCheck, load), ...joined.map((flight) => flight.wait(firstCheck))]);
@@ -147,14 +255,19 @@ class Cache {
       for (const flight of own) {
         if (flight.failed) throw flight.error;
         entries.set(flight.id, flight.entry);
-        if (check.purges && request.check === check && !this.#isValid(flight.entry)) {
-          (request.unkept ??= new Map()).set(flight.scopes[1], flight.entry);
+        if (check.purges && request.check === check && !flight.private && !this.#isValid(flight.entry)) {
+          // An invalidation that has overtaken the load outdates this copy too, since a later request may be reading in
+          // this one's context.
+          const copy = { ...flight.entry, purges: check.purges, epoch: check.epoch };
+          (request.unkept ??= new Map()).set(flight.scopes[1], copy);
         }
       }
       for (const flight of joined) {
-        const satisfies = flight.satisfies(check);
+        const satisfies = flight.satisfies(check, moment);
         if (satisfies && flight.failed) throw flight.error;
-        if (flight.entry && (satisfies || (check.purges && this.#isValid(flight.entry)))) {
+        if (flight.fetched && flight.private) {
+          unshared.add(flight.id);
+        } else if (flight.entry && (satisfies || (check.purges && this.#isValid(flight.entry)))) {
           entries.set(flight.id, flight.entry);
           this.#counter.hits++;
         }
@@ -164,9 +277,9 @@ class Cache {
   }
 
   /** Decides whether a request waits for another one's flight, instead of starting its own. */
-  #isWorthJoining(flight, check, firstCheck, firstRound) {
+  #isWorthJoining(flight, check, moment, firstCheck, firstRound) {
     if (flight.overdue) return false;
-    if (flight.satisfies(check)) return true;
+    if (flight.satisfies(check, moment)) return true;
     // The flight is older than the request, so an invalidation may make its result useless. A request that has already
     // waited in vain does not risk that again.
     if (!firstRound) return false;
@@ -176,7 +289,8 @@ class Cache {
   }
 
   #begin(key, id, firstCheck) {
-    const flight = new Flight(key, id, [this.#scopes.all, this.#scopes.ofKey(id)], firstCheck, this.#flights.get(id));
+    const scopes = [this.#scopes.all, this.#scopes.ofKey(id)];
+    const flight = new Flight(key, id, scopes, firstCheck, this.#checks.moment, this.#flights.get(id));
     this.#flights.set(id, flight);
     return flight;
   }
@@ -185,8 +299,8 @@ class Cache {
   async #fly(flights, check, firstCheck, load) {
     if (!check.purges) return this.#load(flights, firstCheck, load);
     const loads = [];
-    // A first get of several keys must not wait for one of them, while other processes wait for the rest.
-    for (let wait = flights.length === 1; flights.length > 0; wait = true) {
+    // The first get does not wait. It can then share a call, and no process waits while others wait for its loads.
+    for (let wait = false; flights.length > 0; wait = true) {
       const began = performance.now();
       const { pending, missing } = await this.#fetch(flights, firstCheck, wait);
       loads.push(this.#load(missing, firstCheck, load));
@@ -205,12 +319,27 @@ class Cache {
     const pending = [];
     const missing = [];
     flights.forEach((flight, i) => {
-      const entry = items[i].status === "hit" && entryOf(items[i], flight.scopes, purges, this.#ttlMs);
-      if (entry && this.#isValid(entry)) this.#succeed(flight, entry);
+      const entry = this.#entryOf(items[i], flight.scopes, purges);
+      flight.fetched = Boolean(entry);
+      flight.private = Boolean(items[i].private);
+      if (entry) this.#succeed(flight, entry);
       else if (items[i].status === "pending") pending.push(flight);
       else missing.push(flight);
     });
     return { pending, missing };
+  }
+
+  /**
+   * Returns the entry for an owner's hit, or undefined if there is none to use. The read that has sent the get may use
+   * the entry even if it is outdated on arrival, since it was the key's value during that read.
+   */
+  #entryOf(item, keyScopes, purges) {
+    const text = item.status === "hit" ? textOfHit(item) : undefined;
+    if (text === undefined) return undefined;
+    const { tags = [], epoch = 0, ttlMs } = item;
+    const scopes = [...keyScopes, ...tags];
+    if (this.#invalidations.haveFailed(scopes) || this.#checks.purges.isUnstored(scopes)) return undefined;
+    return new Entry(text, scopes, item.private ? undefined : purges, epoch, Math.min(ttlMs, this.#ttlMs));
   }
 
   /** Runs the load function, ends the flights, and reports the results to the owners. */
@@ -233,19 +362,25 @@ class Cache {
   #encode(flights, loaded, firstCheck) {
     checkOption(loaded instanceof Map, "the load function of getMany must return a Map from keys to values");
     const values = new Map([...loaded].map(([key, value]) => [textOf("key", key), value]));
-    return flights.map(({ key, id, scopes }) => {
-      const tags = this.#tags(values.get(id), key);
-      checkOption(Array.isArray(tags), "tags must be a function that returns an array");
-      const all = [...scopes, ...tags.map((tag) => this.#scopes.ofTag(tag))];
-      return new Entry(encode(values.get(id)), all, firstCheck.purges, firstCheck.epoch, this.#ttlMs);
+    return flights.map(({ key, id, scopes, private: isPrivate }) => {
+      const all = [...scopes, ...this.#tagsOf(values.get(id), key)];
+      const purges = isPrivate ? undefined : firstCheck.purges;
+      return new Entry(encode(values.get(id)), all, purges, firstCheck.epoch, this.#ttlMs);
     });
   }
 
-  /** Returns the fields that a get shares with a fill. */
+  /** Returns the scopes of a value's tags. */
+  #tagsOf(value, key) {
+    const tags = this.#tags(value, key);
+    checkOption(Array.isArray(tags), "tags must be a function that returns an array");
+    return tags.map((tag) => this.#scopes.ofTag(tag));
+  }
+
+  /** Returns the fields that a get shares with a fill. A get that no fill follows has no `firstCheck`. */
   #header(firstCheck) {
     const { purges } = this.#checks;
     const { source, epoch } = purges;
-    return { cache: this.#name, source, epoch, since: firstCheck.purges === purges ? firstCheck.epoch : undefined };
+    return { cache: this.#name, source, epoch, since: firstCheck?.purges === purges ? firstCheck.epoch : undefined };
   }
 
   #succeed(flight, entry) {
@@ -268,25 +403,9 @@ class Cache {
   }
 }
 
-function encode(value) {
-  const isLost = value instanceof Map || value instanceof Set || ArrayBuffer.isView(value);
-  checkOption(!isLost, "a value is cached as JSON, so convert a Map, Set or Buffer to an object, array or string");
-  return JSON.stringify(value) ?? "undefined";
-}
-
-function decode(text) {
-  return text === "undefined" ? undefined : JSON.parse(text);
-}
-
-/** Returns the entry for an owner's value, or undefined if the value does not decode. */
-function entryOf({ value, tags = [], epoch = 0, ttlMs }, scopes, purges, maxTtlMs) {
-  try {
-    const text = Buffer.from(value, "base64").toString();
-    decode(text);
-    return new Entry(text, [...scopes, ...tags], purges, epoch, Math.min(ttlMs, maxTtlMs));
-  } catch {
-    return undefined;
-  }
+function toMilliseconds(ttl) {
+  checkOption(typeof ttl === "number" && ttl > 0, "ttl must be a positive number of seconds");
+  return Math.min(Math.ceil(1000 * ttl), MAX_TTL_MS);
 }
 
 function sizeOf({ text, scopes }, id) {

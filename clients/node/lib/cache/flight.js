@@ -13,8 +13,11 @@ class Flight {
   id; // the text of the key
   scopes; // of the cache and of the key
   firstCheck; // of the request that has started the flight
+  moment; // at which it has begun; see Checks.moment
 
   entry; // set when the flight has succeeded
+  fetched = false; // the entry is the owner's, and not the result of a load
+  private = false; // the owner has said that no process may keep the key's value, or the get has failed
   failed = false;
   error;
   overdue = false;
@@ -25,20 +28,21 @@ class Flight {
   #waiters = [];
 
   /** `previous` is the key's flight that this one replaces, if any. */
-  constructor(key, id, scopes, firstCheck, previous) {
+  constructor(key, id, scopes, firstCheck, moment, previous) {
     this.key = key;
     this.id = id;
     this.scopes = scopes;
     this.firstCheck = firstCheck;
+    this.moment = moment;
     this.#term = previous?.overdue ? Math.min(2 * previous.#term, MAX_TERM_MS) : FIRST_TERM_MS;
   }
 
   /**
-   * Reports whether the result will be new enough for a request with this check, whatever is invalidated meanwhile.
-   * That is so if the flight uses no data from before that request began.
+   * Reports whether the result will be new enough for a read with this check, whatever is invalidated meanwhile. That
+   * is so if the flight uses no data from before that read's request began. `moment` is when the read began.
    */
-  satisfies(check) {
-    return this.firstCheck.serial >= check.serial;
+  satisfies(check, moment) {
+    return this.firstCheck.serial >= check.serial && this.moment >= moment;
   }
 
   /** Resolves at the next `wake`, or when the flight becomes overdue. `firstCheck` is that of the waiting request. */

@@ -40,8 +40,8 @@ export interface CacheOptions<V, K extends Key = Key> {
 export class KlatchCaches {
   constructor(options: KlatchCachesOptions);
   /**
-   * Lets each request ask klatch only once what has been invalidated, at its first read of any cache. That check lasts
-   * for three seconds. Without this middleware, and outside a request, each read makes its own check.
+   * Lets each request ask klatch once what has been invalidated, and not at each read. That check lasts for 0.1 s, or
+   * longer if it was slow. While other requests are reading, the middleware waits for the check, for at most 0.1 s.
    */
   middleware(): (req: IncomingMessage, res: ServerResponse, next: () => void) => void;
   /** Adds a cache. Its name has at most 128 bytes, and must be unique within this instance. */
@@ -54,8 +54,8 @@ export class KlatchCaches {
 }
 
 /**
- * A read-through cache. A request that begins after an invalidation has resolved never gets the old value, on any
- * server.
+ * A read-through cache. A request that begins after an invalidation or a write has resolved never gets the old value, on
+ * any server.
  *
  * Values are stored as JSON, and each caller gets its own copy, even the one that has loaded it. So a Date comes back
  * as a string, and a load must not return a Map, a Set or a Buffer. `null` and `undefined` are cached like other
@@ -67,6 +67,8 @@ export interface Cache<V, K extends Key = Key> {
    * Rejects only if the load fails or its result is not JSON, which is not cached. If klatch is down, it calls `load`.
    */
   get(key: K, load: (key: K) => V | PromiseLike<V>): Promise<Json<V>>;
+  /** Returns the value of a key, or `undefined` if it has none or klatch is down. */
+  get(key: K): Promise<Json<V> | undefined>;
   /**
    * Like `get`, for many keys. `load` gets those that are missing, and may be called more than once. The result has all
    * keys; one that `load` has left out is cached as `undefined`.
@@ -75,6 +77,16 @@ export interface Cache<V, K extends Key = Key> {
     keys: readonly K[],
     load: (keys: K[]) => Map<K, V> | PromiseLike<Map<K, V>>,
   ): Promise<Map<K, Json<V> | undefined>>;
+  /**
+   * Replaces the value of a key, on all servers. `ttl` is in seconds, and defaults to the cache's. It fails like
+   * `invalidate`. A value of over 900 KiB or with over 256 tags deletes the key, and rejects with a RangeError.
+   *
+   * After the same request's `get` has missed the key, the value may come from an old row. The key then stays empty if
+   * somebody else has deleted or invalidated it meanwhile. Such a set rejects neither for an outage nor for its size.
+   */
+  set(key: K, value: V, options?: { ttl?: number }): Promise<void>;
+  /** Like `invalidate`, but reports whether the key had a value. Of concurrent callers, only one gets true. */
+  delete(key: K): Promise<boolean>;
   /**
    * Drops the values of keys, on all servers. Call it after the change is committed.
    *

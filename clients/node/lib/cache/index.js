@@ -7,6 +7,7 @@
 // - cache.js serves the values that are still valid. On a miss, it starts a flight (flight.js), which asks the key's
 //   owner (owners.js), and runs the application's load function unless the owner has the value.
 // - invalidations.js sends invalidations, and retries those that have failed.
+// - writes.js sends sets and deletes to the key's owner. misses.js knows which sets follow a miss.
 
 const { Client, lendClient } = require("../client/client.js");
 const { KlatchError, checkOption } = require("../client/errors.js");
@@ -16,6 +17,7 @@ const { Invalidations } = require("./invalidations.js");
 const { Owners } = require("./owners.js");
 const { Requests } = require("./requests.js");
 const { checkName } = require("./scopes.js");
+const { Writes } = require("./writes.js");
 
 /** The caches of one application. */
 class KlatchCaches {
@@ -37,9 +39,11 @@ class KlatchCaches {
     this.#application = application;
     this.#parts = {
       checks,
-      requests: new Requests(),
+      requests: new Requests(checks),
       owners: new Owners(client, application),
       invalidations: new Invalidations(client, application, () => checks.expire()),
+      writes: new Writes(client, application, checks),
+      logger: client?.logger,
     };
   }
 

@@ -1,7 +1,9 @@
 "use strict";
 
 const { inBackground } = require("../client/context.js");
+const { Batches } = require("./batches.js");
 
+const MAX_CALLS = 4;
 const MAX_SCOPES = 1_024; // in one call
 const SETTLE_MS = 2_000; // added to an attempt's timeout, since the node waits three seconds for an unreachable peer
 const RETRY_MS = 1_000;
@@ -15,6 +17,7 @@ class Invalidations {
   #failed = new Map(); // for each scope, an object that identifies its last failure
   #timer; // set from the first failure until all retries have succeeded
   #closed = false;
+  #batches = new Batches({ calls: MAX_CALLS, items: MAX_SCOPES }, (_, scopes) => this.#call(scopes));
 
   /** Calls `onChange` whenever an invalidation has ended. Without a `client`, all invalidations succeed. */
   constructor(client, application, onChange) {
@@ -33,13 +36,19 @@ class Invalidations {
     try {
       await this.#send(scopes);
     } catch (error) {
-      const failure = {};
-      for (const scope of this.#failed.size + scopes.length > MAX_FAILED ? [all] : scopes) {
-        this.#failed.set(scope, failure);
-      }
-      if (!this.#timer) this.#scheduleRetry();
+      this.retryLater(scopes, all);
       throw error;
     }
+  }
+
+  /** Uses no value with these scopes until they have been invalidated in the background. */
+  retryLater(scopes, all) {
+    if (!this.#client) return;
+    const failure = {};
+    for (const scope of this.#failed.size + scopes.length > MAX_FAILED ? [all] : scopes) {
+      this.#failed.set(scope, failure);
+    }
+    if (!this.#timer) this.#scheduleRetry();
   }
 
   /** Stops the retries. */
@@ -53,12 +62,17 @@ class Invalidations {
   }
 
   async #send(scopes) {
-    const options = { affinity: this.#application, write: false, slack: SETTLE_MS };
+    await Promise.all(scopes.map((scope) => this.#batches.add(null, scope)));
+  }
+
+  async #call(scopes) {
+    const options = { body: { scopes }, affinity: this.#application, write: false, slack: SETTLE_MS };
     try {
-      for (let start = 0; start < scopes.length; start += MAX_SCOPES) {
-        const body = { scopes: scopes.slice(start, start + MAX_SCOPES) };
-        await this.#client?.call("POST", "/v1/application-caches/invalidate", { ...options, body });
-      }
+      await this.#client?.call("POST", "/v1/application-caches/invalidate", options);
+      return [];
+    } catch (error) {
+      this.#batches.failWaiting(error);
+      throw error;
     } finally {
       this.#onChange();
     }
@@ -83,4 +97,4 @@ class Invalidations {
   }
 }
 
-module.exports = { Invalidations };
+module.exports = { Invalidations, SETTLE_MS };

@@ -1,25 +1,27 @@
 "use strict";
 
 const { createHash } = require("node:crypto");
+const { Batches } = require("./batches.js");
+const { OVERDUE_MS, unlessOverdue } = require("./overdue.js");
+const { sizeOfItem, toItem } = require("./values.js");
 
-// The node's limits.
-const MAX_KEYS = 100;
-const MAX_TAGS = 256;
-const MAX_VALUE_BYTES = 128 << 10;
-const MAX_FILL_BYTES = 200 << 10; // of the items of one fill, as JSON
+const MAX_KEYS = 100; // the node's limit
+const WAIT_MS = 1_000; // how long a node lets a get wait for another process's load
 
 // The caches share their connections with the sessions, which must not queue behind a flood of misses.
-const MAX_CALLS = 16;
+const MAX_CALLS = 8; // of gets, and again of fills
 const MAX_WAITING = 16; // the gets that wait for another process's load; they do not count towards MAX_CALLS
-const QUEUE_MS = 3_000; // a call that has waited this long for its turn is skipped
+const QUEUE_MS = 3_000; // a fill that has waited this long for its turn is skipped
+
+const FAILED = { status: "load", private: true, failed: true };
 
 /** Makes the calls to the owners of keys, through any node. No method throws: without an owner, the caller loads. */
 class Owners {
   #client;
   #application;
-  #calls = 0;
   #waiting = 0;
-  #queue = []; // the functions that resume the calls beyond MAX_CALLS
+  #gets = new Batches({ calls: MAX_CALLS, items: MAX_KEYS }, (header, keys) => this.#sendGets(header, keys));
+  #fills = new Batches({ calls: MAX_CALLS, items: MAX_KEYS }, (header, fills) => this.#sendFills(header, fills));
 
   constructor(client, application) {
     this.#client = client;
@@ -31,53 +33,52 @@ class Owners {
    * that a get shares with a fill. With `wait`, the node may wait for up to a second for another process's load.
    */
   async get(header, keys, wait) {
-    const items = [];
-    while (items.length < keys.length) {
-      const body = { ...header, keys: keys.slice(items.length, items.length + MAX_KEYS) };
-      const mayWait = wait && keys.length <= MAX_KEYS && this.#waiting < MAX_WAITING;
-      const reply = await (mayWait ? this.#callAndWait(body) : this.#callInTurn("get", body));
-      if (reply?.items?.length !== body.keys.length) break;
-      items.push(...reply.items);
+    if (!wait || keys.length > MAX_KEYS || this.#waiting >= MAX_WAITING) {
+      return Promise.all(keys.map((key) => this.#getOne(header, key)));
     }
-    return keys.map((_, i) => items[i] ?? { status: "load" });
+    this.#waiting++;
+    const items = await this.#callGet({ ...header, keys, wait }, OVERDUE_MS + WAIT_MS);
+    this.#waiting--;
+    return items ?? keys.map(() => FAILED);
   }
 
   /**
-   * Reports the results of loads, as `{ key, text, tags, ttlMs }`. For a load that has failed, there is only `key`. The
-   * caller need not wait.
+   * Reports the results of loads in the background, as `{ key, text, tags, ttlMs }`. For a load that has failed, there
+   * is only `key`.
    */
-  async fill(header, results) {
-    let items = [];
-    let size = 0;
-    for (const result of results) {
-      const item = itemOf(result);
-      const bytes = 150 + (item.value?.length ?? 0) + 25 * (item.tags?.length ?? 0);
-      if (items.length === MAX_KEYS || size + bytes > MAX_FILL_BYTES) {
-        await this.#callInTurn("fill", { ...header, items });
-        items = [];
-        size = 0;
-      }
-      items.push(item);
-      size += bytes;
-    }
-    await this.#callInTurn("fill", { ...header, items });
-  }
-
-  async #callAndWait(body) {
-    this.#waiting++;
-    const reply = await this.#call("get", { ...body, wait: true });
-    this.#waiting--;
-    return reply;
-  }
-
-  async #callInTurn(operation, body) {
+  fill(header, results) {
     const queued = performance.now();
-    if (this.#calls < MAX_CALLS) this.#calls++;
-    else await new Promise((resume) => this.#queue.push(resume));
-    const reply = performance.now() - queued < QUEUE_MS ? await this.#call(operation, body) : undefined;
-    if (this.#queue.length > 0) this.#queue.shift()();
-    else this.#calls--;
-    return reply;
+    for (const item of results.map(itemOf)) this.#fills.add(header, { item, queued }, sizeOfItem(item));
+  }
+
+  async #getOne(header, key) {
+    for (;;) {
+      const item = await this.#gets.add(header, key).catch(() => FAILED);
+      if (!item.mayBeFull) return item;
+    }
+  }
+
+  async #sendGets(header, keys) {
+    const items = await this.#callGet({ ...header, keys }, OVERDUE_MS);
+    if (!items) {
+      this.#gets.failWaiting();
+      return keys.map(() => FAILED);
+    }
+    // "pending" also stands for a value for which the other hits have left no room.
+    const hasHit = items.some(({ status }) => status === "hit");
+    for (const item of items) item.mayBeFull = hasHit && item.status === "pending";
+    return items;
+  }
+
+  async #sendFills(header, fills) {
+    const items = fills.filter(({ queued }) => performance.now() - queued < QUEUE_MS).map(({ item }) => item);
+    if (items.length > 0) await this.#call("fill", { ...header, items });
+    return [];
+  }
+
+  async #callGet(body, overdueMs) {
+    const reply = await unlessOverdue(this.#call("get", { ...body, version: 2 }), overdueMs);
+    return reply?.items?.length === body.keys.length ? reply.items : undefined;
   }
 
   async #call(operation, body) {
@@ -92,12 +93,10 @@ class Owners {
 }
 
 /** Returns the item of a fill. One without a value tells the owner to let the waiting processes load their own. */
-function itemOf({ key, text, tags, ttlMs }) {
+function itemOf(result) {
+  const { key, text, ttlMs } = result;
   if (text === undefined) return { key };
-  if (tags.length <= MAX_TAGS && Buffer.byteLength(text) <= MAX_VALUE_BYTES) {
-    return { key, value: Buffer.from(text).toString("base64"), tags, ttlMs };
-  }
-  return { key, digest: createHash("sha256").update(text).digest("base64"), ttlMs };
+  return toItem(result) ?? { key, digest: createHash("sha256").update(text).digest("base64"), ttlMs };
 }
 
 module.exports = { Owners };

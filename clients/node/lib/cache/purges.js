@@ -31,13 +31,18 @@ class Purges {
     if (unstored.length > 0 || this.#unstored.size > 0) this.#unstored = new Set(unstored);
   }
 
+  /** Reports whether one of the scopes has an invalidation that has failed, so that no value of it may be used. */
+  isUnstored(scopes) {
+    return this.#unstored.size > 0 && scopes.some((scope) => this.#unstored.has(scope));
+  }
+
   /**
    * Reports whether an entry has survived all known invalidations. If so, it raises the entry's epoch, so that an entry
    * in use outlives the forgetting of old generations.
    */
   advance(entry) {
     if (entry.purges !== this || entry.epoch < this.#floor) return false;
-    if (this.#unstored.size > 0 && entry.scopes.some((scope) => this.#unstored.has(scope))) return false;
+    if (this.isUnstored(entry.scopes)) return false;
     if (entry.epoch >= this.epoch) return true;
     if (entry.scopes.some((scope) => this.#generations.get(scope) > entry.epoch)) return false;
     entry.epoch = this.epoch;

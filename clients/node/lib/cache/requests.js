@@ -14,6 +14,7 @@ class Request {
   // The entries that the request has loaded since its latest check, but that are too old for other requests. It is a
   // Map by the scope of the key, or undefined.
   unkept;
+  misses; // its Misses, or undefined
 
   constructor(res) {
     this.res = res;
@@ -23,11 +24,18 @@ class Request {
 /** Finds the web request of the running code. */
 class Requests {
   #context = new AsyncLocalStorage();
+  #checks;
+
+  constructor(checks) {
+    this.#checks = checks;
+  }
 
   /** The middleware. A WebSocket's messages are not requests, so each of their reads makes its own check. */
   serve(req, res, next) {
     if (req.upgrade || this.#context.getStore()?.res === res) return next();
-    return this.#context.run(new Request(res), next);
+    const request = new Request(res);
+    const admission = this.#checks.admit(request);
+    return admission ? admission.then(() => this.#context.run(request, next)) : this.#context.run(request, next);
   }
 
   /** Returns the calling request, or a new one if there is none. */
@@ -38,7 +46,10 @@ class Requests {
       // be another request, which needs its own check. But it may also be the handler of a browser that has left, which
       // still holds what it has read. So the first check counts for a while longer.
       request.check = undefined;
-      if (performance.now() - request.firstCheck?.sentAt > AFTERMATH_MS) request.firstCheck = undefined;
+      if (performance.now() - request.firstCheck?.sentAt > AFTERMATH_MS) {
+        request.firstCheck = undefined;
+        request.misses = undefined;
+      }
     }
     return request;
   }

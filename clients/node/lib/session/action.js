@@ -1,6 +1,7 @@
 "use strict";
 
 const { randomUUID } = require("node:crypto");
+const { grants } = require("../client/grants.js");
 const { pathOf } = require("./paths.js");
 
 const METHODS = new Set(["POST", "PUT", "PATCH", "DELETE"]);
@@ -67,6 +68,7 @@ class Action {
     const first = await call("GET", path, { headers: { "Klatch-Action": this.#name } });
     if (first.turn !== "busy") {
       this.#ticket = first.turn;
+      if (first.turn) grants.count++;
       return first;
     }
     const headers = {
@@ -76,6 +78,7 @@ class Action {
     };
     const second = await call("GET", path, { headers, advisory: true, wait: WAIT_MS }).catch(() => undefined);
     this.#ticket = second?.turn;
+    grants.count++;
     return second?.status === 200 ? second : first;
   }
 

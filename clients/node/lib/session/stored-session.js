@@ -2,6 +2,7 @@
 
 const { createHash, randomUUID } = require("node:crypto");
 const { KlatchError } = require("../client/errors.js");
+const { grants } = require("../client/grants.js");
 const { changedNames } = require("./attributes.js");
 const { copyJson } = require("./observer.js");
 const { isConflict } = require("./races.js");
@@ -149,6 +150,7 @@ class StoredSession {
     const response = await this.#find("POST", "/v1/session/lock", { body: { ttl } });
     if (!response) return;
     this.#load(response.proof, response.body.session);
+    grants.count++;
     this.#lock.token = response.body.token;
     this.#lock.session = this;
     this.#lock.renewal = setInterval(() => {

@@ -1,0 +1,72 @@
+"use strict";
+
+const MAX_SCOPES = 32_768; // a request that streams for hours forgets its oldest misses and changes
+
+/**
+ * @typedef {{ serial: number, done: Promise<void>, purges?: object, epoch?: number }} Check
+ * @typedef {{ check: Check, failed: boolean }} Miss `check` is the one that has covered the read
+ */
+
+/**
+ * The keys that one request has read without a load function, and has not found. A set of such a key may be a load that
+ * a delete has overtaken, so its owner must know since when deletes count; see docs/reference/clients.md#writes.
+ */
+class Misses {
+  /** @type {Map<string, Miss>} */
+  #misses = new Map(); // by the scope of the key
+  /** @type {Map<string, Check | undefined>} */
+  #changes = new Map(); // the scopes that the request has itself deleted or invalidated
+
+  /**
+   * @param {string} key its scope
+   * @param {Miss} miss
+   */
+  add(key, miss) {
+    remember(this.#misses, key, miss);
+  }
+
+  /**
+   * Records the request's own delete or invalidation, which must not drop its later set. `checkAgain` is called only if
+   * there are misses already, because a later miss comes with a later check.
+   *
+   * @param {string[]} scopes
+   * @param {() => Check} checkAgain
+   */
+  noteChange(scopes, checkAgain) {
+    const check = this.#misses.size > 0 ? checkAgain() : undefined;
+    for (const scope of scopes) remember(this.#changes, scope, check);
+  }
+
+  /**
+   * Forgets the miss of a key that is being set. Returns the check after which deletes count, and whether klatch has
+   * failed the read; or undefined if there was no miss.
+   *
+   * @param {string[]} scopes of the cache, the key and the value's tags
+   * @param {Check | undefined} firstCheck of the request, unless that has ended long ago
+   */
+  take(scopes, firstCheck) {
+    const miss = this.#misses.get(scopes[1]);
+    if (!miss) return undefined;
+    this.#misses.delete(scopes[1]);
+    const changed = scopes.filter((scope) => this.#changes.has(scope));
+    let since = changed.length > 0 ? miss.check : (firstCheck ?? miss.check);
+    for (const check of changed.map((scope) => this.#changes.get(scope))) {
+      if (check && check.serial > since.serial) since = check;
+    }
+    return { since, failed: miss.failed };
+  }
+}
+
+/**
+ * @template T
+ * @param {Map<string, T>} map
+ * @param {string} scope
+ * @param {T} value
+ */
+function remember(map, scope, value) {
+  map.set(scope, value);
+  if (map.size <= MAX_SCOPES) return;
+  for (const oldest of [...map.keys()].slice(0, MAX_SCOPES / 2)) map.delete(oldest);
+}
+
+module.exports = { Misses };

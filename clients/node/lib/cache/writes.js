@@ -1,0 +1,127 @@
+"use strict";
+
+const { randomUUID } = require("node:crypto");
+const { KlatchError, isFailure } = require("../client/errors.js");
+const { Batches } = require("./batches.js");
+const { SETTLE_MS } = require("./invalidations.js");
+const { unlessOverdue } = require("./overdue.js");
+const { sizeOfItem } = require("./values.js");
+
+const MAX_CALLS = 16;
+const MAX_ITEMS = 100; // the node's limit
+const MAX_ROUNDS = 5; // how often a write is sent while its owner finds it stale
+
+/**
+ * @typedef {import("./values.js").Item} Item
+ * @typedef {{ cache: string, op: "set" | "put" | "delete", afterMiss?: boolean, since?: number }} Header
+ * @typedef {{ item: Item, purges?: object }} Write `purges` is the Purges to which the header's `since` belongs
+ */
+
+/** Sends the sets and deletes of all caches of an application to the keys' owners. */
+class Writes {
+  #client;
+  #application;
+  #checks;
+  /** @type {Map<string, Promise<string>>} */
+  #latest = new Map(); // the last write of each key that has one in flight, by the key's scope
+  /** @type {Batches<Header, Write, string>} */
+  #batches = new Batches({ calls: MAX_CALLS, items: MAX_ITEMS }, (header, writes) => this.#send(header, writes));
+
+  /**
+   * @param {{ call: Function } | undefined} client without one, all keys are empty, and all writes succeed
+   * @param {string} application
+   * @param {import("./checks.js").Checks} checks
+   */
+  constructor(client, application, checks) {
+    this.#client = client;
+    this.#application = application;
+    this.#checks = checks;
+  }
+
+  /**
+   * Returns the status of a write, or throws. The writes of one key run in the order of their calls, as on a connection
+   * to Redis, because libraries often do not await them.
+   *
+   * @param {Header} header
+   * @param {Write} write
+   */
+  async write(header, write) {
+    if (!this.#client) return "missing";
+    const { key } = write.item;
+    const add = () => this.#batches.add(header, write, sizeOfItem(write.item));
+    const status = this.#latest.get(key)?.then(add) ?? add();
+    this.#latest.set(key, status);
+    try {
+      return await status;
+    } finally {
+      if (this.#latest.get(key) === status) this.#latest.delete(key);
+    }
+  }
+
+  /**
+   * Waits for the writes of a key that have begun in this process. Reports whether they have succeeded in time.
+   *
+   * @param {string} key its scope
+   */
+  async flush(key) {
+    const status = this.#latest.get(key);
+    return !status || Boolean(await unlessOverdue(status).catch(() => undefined));
+  }
+
+  /**
+   * @param {Header} header
+   * @param {Write[]} writes
+   */
+  async #send(header, writes) {
+    try {
+      return await this.#sendUntilCurrent(header, writes);
+    } catch (error) {
+      this.#checks.expire();
+      if (error instanceof KlatchError && isFailure(error)) this.#batches.failWaiting(error);
+      throw error;
+    }
+  }
+
+  /**
+   * The client's epoch dates a write. If the owner finds it stale, the write may be an old attempt that a paused node
+   * has held. Sending it again after a check shows that the caller still waits.
+   *
+   * @param {Header} header
+   * @param {Write[]} writes
+   */
+  async #sendUntilCurrent(header, writes) {
+    const id = randomUUID();
+    const statuses = new Map();
+    let stale = writes;
+    for (let round = 0; round < MAX_ROUNDS; round++) {
+      if (round > 0 || !this.#checks.purges) await this.#checks.refresh();
+      if (stale.some(({ purges }) => purges && purges !== this.#checks.purges)) {
+        throw new Error("klatch: the store may have been replaced since the miss");
+      }
+      const results = await this.#call({ ...header, id, items: stale.map(({ item }) => item) });
+      stale.forEach((write, i) => statuses.set(write, results[i].status));
+      stale = stale.filter((write) => statuses.get(write) === "stale");
+      if (stale.length === 0) return writes.map((write) => statuses.get(write));
+    }
+    throw new KlatchError(503, "unavailable", "the owner of a cache's key keeps changing");
+  }
+
+  /**
+   * @param {Header & { id: string, items: Item[] }} put
+   * @returns {Promise<{ status: string }[]>}
+   */
+  async #call(put) {
+    const application = this.#application;
+    const { purges } = this.#checks;
+    const body = { application, source: purges.source, epoch: purges.epoch, ...put };
+    const options = { body, affinity: application, write: false, slack: SETTLE_MS };
+    const reply = (await this.#client?.call("POST", "/v1/application-caches/put", options))?.body;
+    if (reply?.items?.length !== put.items.length) {
+      throw new KlatchError(500, "unexpected-response", "the response to a put is malformed");
+    }
+    this.#checks.noteWrite(purges, reply.epoch ?? 0);
+    return reply.items;
+  }
+}
+
+module.exports = { Writes };

@@ -1,0 +1,268 @@
+"use strict";
+
+// Sets, deletes and private values, large values, and floods of calls.
+
+const assert = require("node:assert/strict");
+const { after, before, describe, test } = require("node:test");
+const { KlatchStore, MemoryStore } = require("connect-klatch");
+const { KlatchCaches, KlatchError } = require("connect-klatch/cache");
+const { DOWN, counted, gate, never, startProcess, until } = require("./cache-process.js");
+const { startNode } = require("./site.js");
+
+const LARGEST = "x".repeat((900 << 10) - 2); // its JSON has two quotes
+const SILENT = { info() {}, warn() {} };
+
+let node;
+before(async () => (node = await startNode()));
+after(() => node.stop());
+
+const startTwo = (t, options) => Promise.all([startProcess(t, node, options), startProcess(t, node, options)]);
+const range = (length) => Array.from({ length }, (_, i) => i);
+
+describe("a write", { timeout: 60_000 }, () => {
+  test("replaces the value everywhere, also after a miss of another key", async (t) => {
+    const [a, b] = await startTwo(t);
+    for (const p of [a, b]) await p.cache.get("flag", () => "loaded");
+    await a.cache.set("flag", "on");
+    await b.cache.set("flag", "off");
+    await a.request(async () => {
+      assert.equal(await a.cache.get("other"), undefined);
+      await a.cache.set("flag", "on");
+    });
+    for (const p of [a, b])
+      assert.deepEqual([await p.cache.get("flag"), await p.cache.get("flag", never)], ["on", "on"]);
+  });
+
+  test("keeps numbers, strings and null apart", async (t) => {
+    const [a, b] = await startTwo(t);
+    for (const value of [0, -7, 2 ** 53 - 1, 2 ** 60, 1.5, "7", "", null, [7]]) {
+      await a.cache.set("k", value);
+      assert.deepEqual(await b.cache.get("k"), value);
+    }
+  });
+
+  test("has its own TTL, and the value's tags", async (t) => {
+    const [a, b] = await startTwo(t, { tags: (value) => [value] });
+    await a.cache.set("short", "cake", { ttl: 0.05 });
+    for (const key of ["tea", "cake"]) await a.cache.set(key, key);
+    await b.cache.invalidateTag("tea");
+    await until(async () => (await b.cache.get("short")) === undefined);
+    assert.deepEqual([await b.cache.get("tea"), await b.cache.get("cake")], [undefined, "cake"]);
+  });
+
+  test("that nobody awaits keeps its order, and precedes a later read", async (t) => {
+    const p = await startProcess(t, node);
+    const writes = [p.cache.set("k", 1), p.cache.delete("k"), p.cache.set("k", 2), p.cache.set("k", 3)];
+    assert.equal(await p.cache.get("k"), 3);
+    assert.deepEqual(await Promise.all(writes), [undefined, true, undefined, undefined]);
+  });
+
+  test("is private: a running request sees each change, until it is mostly read", async (t) => {
+    const [a, b] = await startTwo(t);
+    await a.request(async () => {
+      for (const value of range(10)) {
+        await b.cache.set("k", value);
+        assert.equal(await a.cache.get("k", never), value);
+      }
+    });
+    await b.cache.set("calm", "value");
+    await until(async () => {
+      const gets = a.calls.get;
+      assert.equal(await a.cache.get("calm"), "value");
+      return a.calls.get === gets;
+    });
+    await b.cache.set("calm", "changed");
+    assert.equal(await a.cache.get("calm"), "changed");
+  });
+
+  test("is not served from another read's private hit", async (t) => {
+    const [a, b] = await startTwo(t);
+    await b.cache.set("k", "old");
+    const [fetched, released] = [gate(), gate()];
+    a.hold = (operation) => operation === "get" && (fetched.open(), released);
+    await a.request(async () => {
+      const early = a.cache.get("k", never);
+      await fetched;
+      await b.cache.set("k", "new");
+      const late = a.cache.get("k", never);
+      released.open();
+      assert.deepEqual(await Promise.all([early, late]), ["old", "new"]);
+    });
+  });
+
+  test("delete is true for one caller", async (t) => {
+    const processes = await startTwo(t);
+    await processes[0].cache.set("code", "123456");
+    const results = await Promise.all(range(20).map((i) => processes[i % 2].cache.delete("code")));
+    assert.equal(results.filter(Boolean).length, 1);
+    assert.equal(await processes[1].cache.get("code"), undefined);
+  });
+
+  test("that fails is reported, and removes the old value later", async (t) => {
+    const [a, b] = await startTwo(t);
+    for (const p of [a, b]) await p.cache.get("k", () => "old");
+    a.fault = (operation) => ["put", "invalidate"].includes(operation) && DOWN;
+    await assert.rejects(a.cache.set("k", "new"), (error) => error instanceof KlatchError && error.status === 503);
+    assert.equal(await a.cache.get("k"), undefined);
+    a.fault = () => {};
+    await until(async () => (await b.cache.get("k")) === undefined);
+  });
+
+  test("that is stale is sent again after a check, five times at most", async (t) => {
+    const p = await startProcess(t, node);
+    const stale = { status: 200, epoch: 0, items: [{ status: "stale" }] };
+    p.fault = (operation) => operation === "put" && p.calls.put <= 4 && stale;
+    await p.cache.set("k", "value");
+    assert.deepEqual(p.calls, { check: 5, put: 5 });
+    assert.equal(await p.cache.get("k"), "value");
+    p.fault = (operation) => operation === "put" && stale;
+    await assert.rejects(p.cache.set("k", "other"), { status: 503 });
+    assert.equal(p.calls.put, 10);
+  });
+
+  test("succeeds with a MemoryStore, which keeps nothing", async () => {
+    const caches = new KlatchCaches({ application: "test", store: new MemoryStore() });
+    const cache = caches.create("test");
+    await cache.set("k", 1);
+    await caches.middleware()({}, {}, () => cache.get("k").then(() => cache.set("k", 2)));
+    assert.deepEqual([await cache.get("k"), await cache.delete("k")], [undefined, false]);
+  });
+});
+
+describe("a set after a miss", { timeout: 60_000 }, () => {
+  const REMOVALS = ["delete", "invalidate", "invalidateTag", "invalidateAll"];
+  for (const removal of REMOVALS) {
+    test(`is dropped after another process's ${removal}, and stored after its own`, async (t) => {
+      const [a, b] = await startTwo(t, { tags: () => ["k"] });
+      const setAfter = (...steps) =>
+        a.request(async () => {
+          for (const step of steps) await step();
+          await a.cache.set("k", "value");
+        });
+      const miss = async () => assert.equal(await a.cache.get("k"), undefined);
+      const [own, foreign] = [a, b].map((p) => () => p.cache[removal]("k"));
+      for (const [steps, want] of [
+        [[miss], "value"],
+        [[miss, foreign], undefined],
+        [[miss, own], "value"],
+        [[() => a.cache.get("other"), own, miss], "value"],
+        [[miss, own, () => a.cache.get("other"), foreign], undefined],
+      ]) {
+        await b.cache.delete("k");
+        await setAfter(...steps);
+        assert.equal(await b.cache.get("k"), want, steps.join());
+      }
+    });
+  }
+
+  test("replaces a value that another process has set meanwhile", async (t) => {
+    const [a, b] = await startTwo(t);
+    await a.request(async () => {
+      await a.cache.get("k");
+      await b.cache.set("k", "first");
+      await a.cache.set("k", "last");
+    });
+    assert.equal(await b.cache.get("k"), "last");
+  });
+
+  for (const failing of ["check", "get", "put"]) {
+    test(`becomes an invalidation, without an error, if the ${failing} fails`, async (t) => {
+      const [a, b] = await startTwo(t);
+      a.fault = (operation) => operation === failing && DOWN;
+      await a.request(async () => {
+        assert.equal(await a.cache.get("k"), undefined);
+        await b.cache.set("k", "old");
+        await a.cache.set("k", "new");
+      });
+      assert.equal(a.calls.put, failing === "put" ? 1 : undefined);
+      await until(async () => (await b.cache.get("k")) === undefined);
+    });
+  }
+
+  test("returns while its put still hangs", async (t) => {
+    const p = await startProcess(t, node);
+    const released = gate();
+    t.after(released.open);
+    p.hold = (operation) => operation === "put" && released;
+    await p.request(() => p.cache.get("k").then(() => p.cache.set("k", "value")));
+    assert.equal(p.calls.put, 1);
+    released.open();
+    assert.equal(await p.cache.get("k"), "value");
+  });
+});
+
+describe("a large value", { timeout: 60_000 }, () => {
+  const connections = {
+    async "a WebSocket"(t) {
+      const caches = new KlatchCaches({ application: t.name, nodes: node.url, logger: SILENT });
+      t.after(() => caches.close());
+      return caches.create("test");
+    },
+    HTTP: async (t) => (await startProcess(t, node, {}, { sockets: false })).cache,
+  };
+  for (const [name, connect] of Object.entries(connections)) {
+    test(`of 900 KiB is shared over ${name}`, async (t) => {
+      const [a, b] = [await connect(t), await connect(t)];
+      await Promise.all([a.set(0, LARGEST), a.set(1, LARGEST), a.set(2, "small"), a.get(3, () => LARGEST)]);
+      const values = await Promise.all([b.get(0), b.get(1), b.get(2), b.get(3, never)]);
+      assert.deepEqual(
+        values.map((value) => value?.length),
+        [LARGEST.length, LARGEST.length, 5, LARGEST.length],
+      );
+    });
+  }
+
+  test("beyond that cannot be set, and removes the old one", async (t) => {
+    const [a, b] = await startTwo(t);
+    await b.cache.set("k", "old");
+    await assert.rejects(a.cache.set("k", `${LARGEST}x`), { name: "RangeError", message: /over 900 KiB/ });
+    assert.equal(await b.cache.get("k"), undefined);
+    await b.request(() => b.cache.get("k").then(() => b.cache.set("k", `${LARGEST}x`)));
+    assert.equal(b.lines.filter((line) => line.includes("over 900 KiB")).length, 1);
+  });
+});
+
+describe("under Promise.all", { timeout: 120_000 }, () => {
+  const KEYS = range(20_000);
+
+  test("20,000 invalidations take few calls, and leave room for a session's", async (t) => {
+    const [a, b] = await startTwo(t);
+    await b.cache.get(KEYS.at(-1), () => "old");
+    const released = gate();
+    t.after(released.open);
+    a.hold = (operation) => operation === "invalidate" && released;
+    const all = Promise.all(KEYS.map((key) => a.cache.invalidate(key)));
+    await until(() => a.calls.invalidate === 4);
+    await a.cache.get("another call", () => 0);
+    assert.equal(a.calls.invalidate, 4);
+    released.open();
+    await all;
+    assert.equal(a.calls.invalidate, 20);
+    assert.equal(await b.cache.get(KEYS.at(-1), () => "new"), "new");
+  });
+
+  test("20,000 invalidations fail together in an outage", async (t) => {
+    const p = await startProcess(t, node);
+    p.fault = () => DOWN;
+    const results = await Promise.allSettled(KEYS.map((key) => p.cache.invalidate(key)));
+    assert.ok(results.every(({ reason }) => reason?.status === 503));
+    assert.ok(p.calls.invalidate < 20, "each batch has made its own attempt");
+  });
+
+  test("misses, sets and deletes share their calls", async (t) => {
+    const store = new KlatchStore({ application: "test", nodes: node.url, logger: SILENT });
+    t.after(() => store.close());
+    const cache = new KlatchCaches({ application: t.name, store }).create("test");
+    const keys = range(2_000);
+    const load = counted((key) => key);
+    assert.deepEqual(await Promise.all(keys.map((key) => cache.get(key, load))), keys);
+    await Promise.all(keys.map((key) => cache.set(key, key + 1)));
+    assert.deepEqual(
+      await Promise.all(keys.map((key) => cache.get(key))),
+      keys.map((key) => key + 1),
+    );
+    assert.ok((await Promise.all(keys.map((key) => cache.delete(key)))).every(Boolean));
+    assert.equal(load.count, keys.length);
+    assert.ok(store.health().calls < 150, `${store.health().calls} calls`);
+  });
+});
