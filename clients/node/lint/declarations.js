@@ -89,3 +89,4 @@ compareMembers(new sessions.MemoryStore(), sessionTypes.MemoryStore);
 compareMembers(new sessions.KlatchError(503, "unavailable", ""), sessionTypes.KlatchError);
 compareMembers(group, cacheTypes.KlatchCaches);
 compareMembers(cache, cacheTypes.Cache);
+compareMembers(group.createKeyvStore("keyv"), cacheTypes.KeyvStore);

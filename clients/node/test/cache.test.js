@@ -21,7 +21,7 @@ after(() => node.stop());
 const startProcess = (t, options) => processes.startProcess(t, node, options);
 const startTwo = (t, options) => Promise.all([startProcess(t, options), startProcess(t, options)]);
 
-describe("the cache", { concurrency: true, timeout: 60_000 }, () => {
+describe("the cache", { concurrency: 4, timeout: 60_000 }, () => {
   test("a page of hits in several caches makes one call", async (t) => {
     const p = await startProcess(t);
     const other = p.caches.create("other");
@@ -32,7 +32,7 @@ describe("the cache", { concurrency: true, timeout: 60_000 }, () => {
     });
     const url = await listen(t, app);
     await send(url);
-    await until(() => p.calls.fill === 4);
+    await p.cache.invalidate("unused"); // the fills have arrived before it
     p.calls = {};
     assert.equal((await send(url)).body, '[1,2,3,"other"]');
     assert.deepEqual(p.calls, { check: 1 });
@@ -387,7 +387,8 @@ describe("the cache", { concurrency: true, timeout: 60_000 }, () => {
       [() => cache.set("k", 1, { ttl: -1 }), /ttl must be/],
       [() => cache.set("k", 1, 60), /options must be/],
       [() => cache.getMany(["k"], () => ["row"]), /must return a Map/],
-      [() => cache.get("k", () => new Set()), /cached as JSON/],
+      [() => cache.get("k", () => /a/), /cannot be of type RegExp/],
+      [() => caches.createKeyvStore("keyv", { ttl: 1 }), /unknown option ttl/],
       [() => cache.invalidate(NaN), /key must be/],
     ]) {
       await assert.rejects(async () => call(), { name: "TypeError", message });

@@ -46,3 +46,5 @@ await prices.set(7, null, { ttl: 60 });
 console.log((await prices.get(7))?.cents, (await prices.delete(7)) === true);
 const dated = await caches.create<{ at: Date }[]>("dates").get("k", () => [{ at: new Date() }]);
 console.log(dated[0].at.toUpperCase());
+const rich = caches.create<{ blocked: Set<number>; icon: Buffer; team?: string }>("rich", { tags: (v) => [v.team] });
+console.log((await rich.get("k"))?.blocked.has(7), (await rich.get("k"))?.icon.toString("hex"));

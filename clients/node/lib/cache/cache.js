@@ -4,10 +4,11 @@ const { setTimeout: sleep } = require("node:timers/promises");
 const { LRUCache } = require("lru-cache");
 const { checkOption } = require("../client/errors.js");
 const { Flight } = require("./flight.js");
+const { decode, encode } = require("./json.js");
 const { Misses } = require("./misses.js");
 const { unlessOverdue } = require("./overdue.js");
 const { Scopes, textOf } = require("./scopes.js");
-const { decode, encode, textOfHit, toItem } = require("./values.js");
+const { textOfHit, toItem } = require("./values.js");
 
 const MAX_TTL_MS = 28 * 86_400_000; // the nodes forget invalidations soon after that
 const POLL_MS = 100; // the least time between two gets that find all of their keys pending
@@ -128,7 +129,7 @@ class Cache {
   }
 
   async invalidateTag(...tags) {
-    await this.#invalidate(tags.flat().map((tag) => this.#scopes.ofTag(tag)));
+    await this.#invalidate(this.#scopes.ofTags(tags.flat()));
   }
 
   async invalidateAll() {
@@ -373,7 +374,7 @@ class Cache {
   #tagsOf(value, key) {
     const tags = this.#tags(value, key);
     checkOption(Array.isArray(tags), "tags must be a function that returns an array");
-    return tags.map((tag) => this.#scopes.ofTag(tag));
+    return this.#scopes.ofTags(tags);
   }
 
   /** Returns the fields that a get shares with a fill. A get that no fill follows has no `firstCheck`. */

@@ -4,7 +4,10 @@ import type { ConnectionOptions } from "../client/types.js";
 export { KlatchError } from "../client/types.js";
 
 export interface KlatchCachesOptions extends ConnectionOptions {
-  /** The application's name. Processes with the same name, in the same tenant, share values and invalidations. */
+  /**
+   * Processes with the same name, in the same tenant, share values and invalidations. It need not be the name of the
+   * sessions' application, so two services can share their caches and not their users.
+   */
   application: string;
   /**
    * A KlatchStore whose connections to use, in place of the other options. With this package's MemoryStore, as in
@@ -16,22 +19,31 @@ export interface KlatchCachesOptions extends ConnectionOptions {
 /** A key or a tag. Only its text counts: `7` and `"7"` are the same, but `"07"` is another. */
 export type Key = string | number | bigint;
 
-/** What a value of type T becomes in JSON. A Date, for example, becomes a string. */
+/** What a value of type T becomes in a cache. A Date, for example, becomes a string. */
 export type Json<T> = unknown extends T
   ? T
-  : T extends { toJSON(): infer Converted }
-    ? Converted
-    : T extends readonly unknown[]
-      ? { [I in keyof T]: Json<T[I]> }
-      : T extends object
-        ? { [P in keyof T as T[P] extends Function ? never : P]: Json<T[P]> }
-        : T;
+  : T extends NodeJS.TypedArray
+    ? T
+    : T extends { toJSON(): infer Converted }
+      ? Converted
+      : T extends ReadonlyMap<infer K, infer V>
+        ? Map<Json<K>, Json<V>>
+        : T extends ReadonlySet<infer E>
+          ? Set<Json<E>>
+          : T extends readonly unknown[]
+            ? { [I in keyof T]: Json<T[I]> }
+            : T extends object
+              ? { [P in keyof T as T[P] extends Function ? never : P]: Json<T[P]> }
+              : T;
+
+/** `null` and `undefined` are no tag. */
+export type Tag = Key | null | undefined;
 
 export interface CacheOptions<V, K extends Key = Key> {
   /** How long a value is kept, in seconds. Default: 600. Values are never kept for more than 28 days. */
   ttl?: number;
-  /** Returns the tags of a loaded value, for `invalidateTag`. It is also called for `null` and `undefined`. */
-  tags?: (value: V, key: K) => readonly Key[];
+  /** Returns the tags of a value, for `invalidateTag`. It is also called for `null` and `undefined`. */
+  tags?: (value: V, key: K) => readonly Tag[];
   /** Limits the cache's memory in this process. The least recently used values are evicted. Default: 64 MiB. */
   maxBytes?: number;
 }
@@ -47,6 +59,11 @@ export class KlatchCaches {
   /** Adds a cache. Its name has at most 128 bytes, and must be unique within this instance. */
   create<V = unknown, K extends Key = Key>(name: string, options?: CacheOptions<V, K>): Cache<V, K>;
   /**
+   * Adds a cache, as a storage adapter for Keyv, cache-manager or NestJS's CacheModule. A value without a TTL is kept
+   * for up to 28 days. Use the middleware too, so that a `set` after a miss cannot undo a concurrent `delete`.
+   */
+  createKeyvStore(name: string, options?: Pick<CacheOptions<unknown>, "maxBytes">): KeyvStore;
+  /**
    * Stops retrying failed invalidations, and closes the connections unless they are a store's. A process can exit
    * without this.
    */
@@ -58,13 +75,14 @@ export class KlatchCaches {
  * any server.
  *
  * Values are stored as JSON, and each caller gets its own copy, even the one that has loaded it. So a Date comes back
- * as a string, and a load must not return a Map, a Set or a Buffer. `null` and `undefined` are cached like other
- * values.
+ * as a string, and an instance of a class as a plain object. A Map, a Set, a Buffer and a typed array come back as they
+ * were. A value with a RegExp, an Error, a Promise, a BigInt or an ArrayBuffer is refused with a TypeError. `null` and
+ * `undefined` are cached like other values.
  */
 export interface Cache<V, K extends Key = Key> {
   /**
    * Returns the value of a key. If no process has it, one of them calls its `load`, and the others wait for the result.
-   * Rejects only if the load fails or its result is not JSON, which is not cached. If klatch is down, it calls `load`.
+   * Rejects only if the load fails or its result is refused, which is not cached. If klatch is down, it calls `load`.
    */
   get(key: K, load: (key: K) => V | PromiseLike<V>): Promise<Json<V>>;
   /** Returns the value of a key, or `undefined` if it has none or klatch is down. */
@@ -95,7 +113,23 @@ export interface Cache<V, K extends Key = Key> {
    */
   invalidate(...keys: readonly (K | readonly K[])[]): Promise<void>;
   /** Like `invalidate`, for all values with one of the tags. */
-  invalidateTag(...tags: readonly (Key | readonly Key[])[]): Promise<void>;
+  invalidateTag(...tags: readonly (Tag | readonly Tag[])[]): Promise<void>;
   /** Like `invalidate`, for all values of this cache. */
   invalidateAll(): Promise<void>;
+}
+
+/** A storage adapter for Keyv 5 and 6. It has no iterator, because the nodes know only the hashes of keys. */
+export interface KeyvStore {
+  opts: object;
+  namespace?: string | undefined;
+  get(key: string): Promise<any>;
+  getMany(keys: string[]): Promise<any[]>;
+  has(key: string): Promise<boolean>;
+  hasMany(keys: string[]): Promise<boolean[]>;
+  set(key: string, value: any, ttl?: number): Promise<boolean>;
+  setMany(entries: { key: string; value: any; ttl?: number }[]): Promise<any>;
+  delete(key: string): Promise<boolean>;
+  deleteMany(keys: string[]): Promise<boolean>;
+  clear(): Promise<void>;
+  on(event: string, listener: (...args: any[]) => void): this;
 }

@@ -8,12 +8,14 @@
 //   owner (owners.js), and runs the application's load function unless the owner has the value.
 // - invalidations.js sends invalidations, and retries those that have failed.
 // - writes.js sends sets and deletes to the key's owner. misses.js knows which sets follow a miss.
+// - keyv.js adapts a cache to Keyv.
 
 const { Client, lendClient } = require("../client/client.js");
 const { KlatchError, checkOption } = require("../client/errors.js");
 const { Cache } = require("./cache.js");
 const { Checks } = require("./checks.js");
 const { Invalidations } = require("./invalidations.js");
+const { KeyvStore } = require("./keyv.js");
 const { Owners } = require("./owners.js");
 const { Requests } = require("./requests.js");
 const { checkName } = require("./scopes.js");
@@ -57,6 +59,11 @@ class KlatchCaches {
     const cache = new Cache(this.#application, name, this.#parts, options);
     this.#names.add(name);
     return cache;
+  }
+
+  createKeyvStore(name, { maxBytes, ...unknown } = {}) {
+    checkOption(Object.keys(unknown).length === 0, `unknown option ${Object.keys(unknown)}`);
+    return new KeyvStore((options) => this.create(name, { ...options, maxBytes }));
   }
 
   close() {

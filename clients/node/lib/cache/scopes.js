@@ -27,6 +27,11 @@ class Scopes {
     return this.#hash(`t${textOf("tag", tag)}`);
   }
 
+  /** Skips null and undefined, as the category of a product that has none. */
+  ofTags(tags) {
+    return tags.filter((tag) => tag !== null && tag !== undefined).map((tag) => this.ofTag(tag));
+  }
+
   #hash(subject) {
     const text = this.#prefix + subject;
     // UTF-8 replaces each lone surrogate with the same character, so two keys would share a value. A visitor can send

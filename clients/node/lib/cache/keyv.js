@@ -1,0 +1,88 @@
+"use strict";
+
+const FOREVER = Infinity; // as long as a cache keeps anything
+
+/**
+ * A storage adapter for Keyv 5 and 6 (https://keyv.org), and so for cache-manager and NestJS's CacheModule.
+ *
+ * Keyv assigns `namespace`, which is part of each key, and is each value's tag. So `clear` spares other namespaces.
+ */
+class KeyvStore {
+  opts = {}; // Keyv's interface requires it
+  /** @type {string | undefined} */
+  namespace = undefined;
+  #cache;
+
+  /** @param {(options: object) => import("./cache.js").Cache} createCache */
+  constructor(createCache) {
+    /** @type {(value: unknown, key: string) => string[]} */
+    const tags = (value, key) => [JSON.parse(key)[0]];
+    this.#cache = createCache({ ttl: FOREVER, tags });
+  }
+
+  /** @param {string} key */
+  async get(key) {
+    return this.#cache.get(this.#keyOf(key));
+  }
+
+  /** @param {string[]} keys */
+  async getMany(keys) {
+    return Promise.all(keys.map((key) => this.get(key)));
+  }
+
+  /** @param {string} key */
+  async has(key) {
+    return (await this.get(key)) !== undefined;
+  }
+
+  /** @param {string[]} keys */
+  async hasMany(keys) {
+    return Promise.all(keys.map((key) => this.has(key)));
+  }
+
+  /**
+   * @param {string} key
+   * @param {unknown} value
+   * @param {number} [ttl] in milliseconds; none if it is 0
+   */
+  async set(key, value, ttl) {
+    if (ttl && ttl < 0) await this.delete(key);
+    else await this.#cache.set(this.#keyOf(key), value, { ttl: ttl ? ttl / 1000 : FOREVER });
+    return true;
+  }
+
+  /** @param {{ key: string, value: unknown, ttl?: number }[]} entries */
+  async setMany(entries) {
+    return Promise.all(entries.map(({ key, value, ttl }) => this.set(key, value, ttl)));
+  }
+
+  /** @param {string} key */
+  async delete(key) {
+    return this.#cache.delete(this.#keyOf(key));
+  }
+
+  /**
+   * Reports whether one of the keys had a value, as Keyv's adapter for Redis does.
+   *
+   * @param {string[]} keys
+   */
+  async deleteMany(keys) {
+    return (await Promise.all(keys.map((key) => this.delete(key)))).includes(true);
+  }
+
+  async clear() {
+    await this.#cache.invalidateTag(this.namespace ?? "");
+  }
+
+  /** Keyv's interface requires it. This adapter emits nothing, since its methods reject instead. */
+  on() {
+    return this;
+  }
+
+  /** @param {string} key */
+  #keyOf(key) {
+    return JSON.stringify([this.namespace ?? "", String(key)]);
+  }
+}
+
+module.exports = { KeyvStore };

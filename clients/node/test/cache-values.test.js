@@ -1,0 +1,116 @@
+"use strict";
+
+// What a cached value comes back as, which tags it has, and who shares it.
+
+const assert = require("node:assert/strict");
+const { after, before, test } = require("node:test");
+const { runInNewContext } = require("node:vm");
+const { KlatchStore } = require("connect-klatch");
+const { KlatchCaches } = require("connect-klatch/cache");
+const { encode } = require("../lib/cache/json.js");
+const { Scopes } = require("../lib/cache/scopes.js");
+const { never, startProcess } = require("./cache-process.js");
+const { send, startNode } = require("./site.js");
+
+let node;
+before(async () => (node = await startNode()));
+after(() => node.stop());
+
+const startTwo = (t, options) => Promise.all([startProcess(t, node, options), startProcess(t, node, options)]);
+
+test("a Set, a Map, a Buffer and a typed array come back as they were", async (t) => {
+  const [a, b] = await startTwo(t);
+  const values = [
+    { blocked: new Set([7]), icon: Buffer.from("icon"), empty: new Set() },
+    new Map([[{ id: 1 }, new Set([Buffer.alloc(0), null])]]),
+    Buffer.from("a slice of it").subarray(2, 7),
+    [new Float64Array([0.1, NaN, 3]).subarray(1), new Uint8Array([1]), new BigInt64Array([-1n])],
+  ];
+  for (const [key, value] of values.entries()) {
+    assert.deepEqual(await a.cache.get(key, () => value), value);
+    await a.cache.set(`set ${key}`, value);
+    for (const p of [a, b]) {
+      assert.deepEqual([await p.cache.get(key, never), await p.cache.get(`set ${key}`)], [value, value]);
+    }
+  }
+  (await a.cache.get(0, never)).icon.fill(0);
+  assert.deepEqual(await a.cache.get(0, never), values[0]);
+  assert.deepEqual(await a.cache.get("as in Jest", () => runInNewContext("({ s: new Set([7]) })")), {
+    s: new Set([7]),
+  });
+});
+
+test("data that looks like the stand-in for a Set stays data", async (t) => {
+  const [a, b] = await startTwo(t);
+  const standIn = encode(new Set([7])).slice(1);
+  const lookalikes = [standIn, `{"__proto__":${standIn},${standIn.slice(1)}`, '{"type":"Buffer","data":[1]}'];
+  for (const [key, value] of [...lookalikes.map((json) => JSON.parse(json)), `!${standIn}`].entries()) {
+    await a.cache.get(key, () => value);
+    assert.deepEqual(await b.cache.get(key, never), value);
+  }
+});
+
+test("a Date comes back as a string, as from JSON on Redis", async (t) => {
+  const { cache } = await startProcess(t, node);
+  const at = new Date(0);
+  assert.deepEqual(await cache.get(1, () => ({ at })), { at: at.toJSON() });
+  assert.deepEqual(await cache.get(2, () => new Set([at])), new Set([at.toJSON()]));
+});
+
+test("a value that would lose its contents is refused, and changes nothing", async (t) => {
+  const { cache } = await startProcess(t, node);
+  await cache.set("k", "kept");
+  for (const part of [/a/, new Error("e"), Promise.resolve(), new ArrayBuffer(1), new Map().keys()]) {
+    const refusal = { name: "TypeError", message: /property "part"/ };
+    await assert.rejects(cache.set("k", [{ part }]), refusal);
+    await assert.rejects(
+      cache.get("other", () => ({ part })),
+      refusal,
+    );
+  }
+  assert.equal(await cache.get("k"), "kept");
+});
+
+test("a client that knows only JSON neither gets a stand-in, nor shares an emptied Set", async (t) => {
+  assert.throws(() => JSON.parse(encode({ blocked: new Set([7]) })), SyntaxError);
+  assert.deepEqual(JSON.parse(encode({ id: 7 })), { id: 7 });
+
+  async function call(operation, body) {
+    const options = { method: "POST", headers: { "Content-Type": "application/json" } };
+    const text = JSON.stringify({ application: t.name, ...body });
+    const response = await send(`${node.url}/v1/application-caches/${operation}`, options, text);
+    assert.ok(response.status < 300, response.body);
+    return JSON.parse(response.body || "{}");
+  }
+  const { source, epoch } = await call("check");
+  const fill = (key, json) => ({ key: new Scopes(t.name, "test").ofKey(key), value: btoa(json), ttlMs: 60_000 });
+  const items = [fill("text", '"shared"'), fill("user", '{"blocked":{}}')];
+  await call("fill", { cache: "test", source, epoch, since: epoch, items });
+
+  const { cache } = await startProcess(t, node);
+  assert.equal(await cache.get("text", never), "shared");
+  assert.deepEqual(await cache.get("user", () => ({ blocked: new Set([7]) })), { blocked: new Set([7]) });
+  assert.deepEqual(await cache.get("user", never), { blocked: new Set([7]) });
+});
+
+test("a null tag is no tag", async (t) => {
+  const [a, b] = await startTwo(t, { tags: (product) => [product?.category, "all"] });
+  await a.cache.get(1, () => ({ category: null }));
+  await a.cache.get(2, () => null);
+  await b.cache.invalidateTag(null, [undefined, "null", "undefined"]);
+  assert.deepEqual([await b.cache.get(1, never), await b.cache.get(2, never)], [{ category: null }, null]);
+  await b.cache.invalidateTag("all");
+  assert.equal(await a.cache.get(1), undefined);
+});
+
+test("two services with their own sessions share caches of the same name", async (t) => {
+  const [shop, accounts] = ["shop", "accounts"].map((application) => {
+    const store = new KlatchStore({ application, nodes: node.url, logger: { info() {}, warn() {} } });
+    t.after(() => store.close());
+    return new KlatchCaches({ application: "company", store }).create("users");
+  });
+  await shop.get("ann", () => "old");
+  await accounts.invalidate("ann");
+  assert.equal(await shop.get("ann", () => "new"), "new");
+  assert.equal(await accounts.get("ann", never), "new");
+});
