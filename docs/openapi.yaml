@@ -1316,7 +1316,9 @@ paths:
           application/json:
             schema:
               type: object
-              description: Pages that match any of these fields are purged. At least one is required.
+              description: |
+                Pages that match any of these fields are purged. At least one is required. White space around a text is
+                ignored, and a blank text is refused. Write a space at the end of a URL as `%20`.
               properties:
                 urls:
                   type: array
@@ -1371,7 +1373,7 @@ paths:
                       properties:
                         routes:
                           type: array
-                          description: Those with the most conflicts first.
+                          description: The routes that have saved second, those with the most conflicts first.
                           items:
                             allOf: [{ $ref: "#/components/schemas/ConflictCounts" }]
                             properties:
@@ -1379,6 +1381,15 @@ paths:
                               method: { type: string }
                               path: { type: string }
                               last: { type: string, format: date-time, description: The latest conflict. }
+                              first:
+                                type: array
+                                description: Up to three routes that have saved first. Absent if none is known.
+                                items:
+                                  type: object
+                                  properties:
+                                    framework: { type: string }
+                                    method: { type: string }
+                                    path: { type: string }
                   waits:
                     type: array
                     description: The routes whose actions have waited for their session's turn, most first.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -22,8 +23,8 @@ func newSessionConflicts() *cobra.Command {
 		Short: "List the routes whose concurrent requests conflict, or wait for turns",
 		Long: `List the routes whose concurrent requests conflict, or wait for turns.
 
-A save in conflict has overwritten another request's change, has been dropped, or has been refused. Each node keeps a
-route's counts in memory, until a day after its last conflict.`,
+The route that saved second has overwritten the change of the first, or its own change was dropped or refused. Each
+node keeps a route's counts in memory, until a day after its last conflict.`,
 		Example: "  klatch session conflicts\n  klatch session conflicts --tenant acme -o json",
 		Args:    cli.NoArguments,
 	}, func(ctx context.Context, _ []string) error {
@@ -58,10 +59,17 @@ func writeConflicts(w io.Writer, conflicts admin.Conflicts) {
 
 func writeRace(w io.Writer, race races.Race) {
 	fmt.Fprintf(w, "Conflicts over %s:\n", race.Subject())
-	fmt.Fprintln(w, "  ROUTE\tOVERWRITTEN\tDROPPED\tREFUSED\tLAST")
+	fmt.Fprintln(w, "  SAVED FIRST\tSAVED SECOND\tOVERWROTE\tWAS DROPPED\tWAS REFUSED\tLAST")
 	for _, e := range race.Routes {
-		fmt.Fprintf(w, "  %s\t%d\t%d\t%d\t%s\n",
+		var first []string
+		for _, route := range e.First {
+			first = append(first, terminal.Escape(route.String()))
+		}
+		fmt.Fprintf(w, "  %s\t%s\t%d\t%d\t%d\t%s\n", cmp.Or(strings.Join(first, ", "), "-"),
 			terminal.Escape(e.String()), e.Overwritten, e.Dropped, e.Refused, e.Last.Format(time.RFC3339))
+	}
+	for _, setting := range race.Cures() {
+		fmt.Fprintf(w, "To lock these paths, add to the application's settings: %s\n", setting)
 	}
 }
 

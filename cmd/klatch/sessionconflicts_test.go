@@ -12,16 +12,18 @@ import (
 func TestSessionConflictsEndWithOneAdvice(t *testing.T) {
 	const response = `{"conflicts": [
 		{"attribute": "csrfSecret", "refused": 2, "routes": [
-			{"method": "POST", "path": "/login", "refused": 2, "last": "2026-01-01T12:00:00Z"}]},
+			{"framework": "express", "method": "POST", "path": "/login", "refused": 2, "last": "2026-01-01T12:00:00Z",
+				"first": [{"framework": "express", "method": "GET", "path": "/form/:id"}]}]},
 		{"attribute": "", "dropped": 1, "routes": [
 			{"method": "GET", "path": "/poll", "dropped": 1, "last": "2026-01-01T12:00:00Z"}]}]}`
 	const tables = `Conflicts over attribute "csrfSecret":
-  ROUTE	OVERWRITTEN	DROPPED	REFUSED	LAST
-  POST /login	0	0	2	2026-01-01T12:00:00Z
+  SAVED FIRST	SAVED SECOND	OVERWROTE	WAS DROPPED	WAS REFUSED	LAST
+  GET /form/:id	POST /login	0	0	2	2026-01-01T12:00:00Z
+To lock these paths, add to the application's settings: lockPaths: ["/form", "/login"]
 
 Conflicts over a login, logout or expiry:
-  ROUTE	OVERWRITTEN	DROPPED	REFUSED	LAST
-  GET /poll	0	1	0	2026-01-01T12:00:00Z
+  SAVED FIRST	SAVED SECOND	OVERWROTE	WAS DROPPED	WAS REFUSED	LAST
+  -	GET /poll	0	1	0	2026-01-01T12:00:00Z
 
 `
 	for response, want := range map[string]string{

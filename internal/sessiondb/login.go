@@ -72,7 +72,7 @@ func (m *Manager) transit(ctx context.Context, s *Session, t *rules.Transition) 
 		unconfirmed, err = m.endInstead(ctx, s)
 	}
 	err = t.Lose(err)
-	m.NoteConflict(t.Response.Route, &p.Verdict.Result, err)
+	m.noteRace(&t.Proposal, saved, &p.Verdict.Result, err)
 	if err != nil {
 		span.Fail(err)
 		return unconfirmed, fmt.Errorf("saving the session: %w", err)

@@ -65,6 +65,7 @@ type shared struct {
 	created   atomic.Uint64
 	evicted   atomic.Uint64
 	conflicts *races.Log
+	rivals    *races.Rivals
 
 	turns       *actions.Turns
 	waits       *races.WaitLog
@@ -101,6 +102,7 @@ func New(opts Options) (*Manager, error) {
 		opts: opts, records: opts.Records, locks: newLockTable(opts.Records, opts.Gone), conflicts: races.NewLog(),
 		turns: actions.NewTurns(opts.Turns), waits: races.NewWaitLog(),
 	}, proto.DefaultTenant, opts.Settings.withDefaults(), new(userWatch), rules.Application{}}
+	m.rivals = races.NewRivals(m.conflicts)
 	m.sessions = newSessionTable(m.records, tableOptions{
 		locks: m.locks, writable: opts.Writable, replicates: m.replicates, notified: m.onNotification,
 	})

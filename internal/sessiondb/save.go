@@ -59,7 +59,7 @@ func (m *Manager) save(
 	req := new(s.propose(Login{Request: public}))
 	defer func() {
 		err = m.rules().Lose(req, err)
-		m.NoteConflict(public.Response.Route, &v.Result, err)
+		m.noteRace(req, saved, &v.Result, err)
 		span.Fail(err)
 		span.End()
 	}()
@@ -105,6 +105,9 @@ func (m *Manager) trySave(
 	p, saved, err := m.sessions.run(ctx, read, decide)
 	if err == nil && p.Repeated {
 		return nil, rules.Verdict{}, record.ErrApplied
+	}
+	if err == nil {
+		m.noteWrite(req, p, saved)
 	}
 	return saved, p.Verdict, err
 }

@@ -184,7 +184,7 @@ func (m *Manager) Lock(ctx context.Context, s *Session, response rules.Response)
 	if before.HasChanges() {
 		req := fork.propose(Login{Request: Request{Response: response, Action: actions.IsAction(response.Method)}})
 		v, err = m.rules().ValidateLock(&req, lease.session.view.Base)
-		m.NoteConflict(response.Route, &v.Result, err)
+		m.noteRace(&req, entryOf(lease.session.view.Base), &v.Result, err)
 	}
 	if err != nil {
 		_ = lease.Release(ctx) // on failure the lease expires

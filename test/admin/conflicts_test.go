@@ -59,8 +59,9 @@ func TestConflictsOfAnyNodeAreListed(t *testing.T) {
 		var overview admin.Overview
 		o.api("GET /v1/overview", 200, &overview)
 		listed = o.api("GET /v1/conflicts", 200, nil)
-		if !overview.Well || len(overview.Racing) != 1 || !strings.Contains(listed, `"refused":1`) {
-			return fmt.Errorf("got %+v and %s, want a healthy cluster with one refusal", overview, listed)
+		complete := strings.Contains(listed, `"refused":1`) && strings.Contains(listed, `"path":"/cart/{item}"}]`)
+		if !overview.Well || len(overview.Racing) != 1 || !complete {
+			return fmt.Errorf("got %+v and %s, want a healthy cluster, one refusal and its cause", overview, listed)
 		}
 		return nil
 	})
@@ -69,7 +70,7 @@ func TestConflictsOfAnyNodeAreListed(t *testing.T) {
 	}
 	o.page("GET /", "/conflicts?tenant=default")
 	o.page("GET /conflicts", "POST /checkout/*", "Waits for a turn", "POST /cart/*",
-		"lock their paths", "session.independent")
+		"lock their paths", "session.independent", `Exclusive: []string{"/cart", "/checkout"}`)
 
 	o.api(`PUT /v1/tenants/blog {"hosts":["blog.test"]}`, 201, nil)
 	o.logIn("admin:blog", "blog")

@@ -5,6 +5,7 @@ package agent
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"go.uber.org/zap"
@@ -86,8 +87,23 @@ func New(opts Options) *Agent {
 	return a
 }
 
-// Run samples the node's activity until ctx is done.
-func (a *Agent) Run(ctx context.Context) { a.vitals.Run(ctx) }
+// Run samples the node's activity, and completes its list of conflicts, until ctx is done.
+func (a *Agent) Run(ctx context.Context) {
+	var searching sync.WaitGroup
+	defer searching.Wait()
+	searching.Go(func() { a.Sessions.Rivals().Run(ctx, a.findWrites) })
+	a.vitals.Run(ctx)
+}
+
+// findWrites calls [WritesMethod] on all nodes. One that does not respond in time leaves its routes unknown.
+func (a *Agent) findWrites(ctx context.Context, queries []races.Query) (byNode [][]races.Write) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	for _, reply := range cluster.CallAll(ctx, a.Cluster, WritesMethod, queries) {
+		byNode = append(byNode, reply.Value)
+	}
+	return byNode
+}
 
 // Register adds the agent's RPC handlers to mux.
 func (a *Agent) Register(mux *cluster.Mux) {
@@ -99,6 +115,9 @@ func (a *Agent) Register(mux *cluster.Mux) {
 	})
 	cluster.Handle(mux, WaitsMethod, func(_ context.Context, space string) ([]races.Waiting, error) {
 		return a.Sessions.Waits(space), nil
+	})
+	cluster.Handle(mux, WritesMethod, func(_ context.Context, queries []races.Query) ([]races.Write, error) {
+		return a.Sessions.Rivals().Find(queries), nil
 	})
 	cluster.Handle(mux, DrainMethod, func(_ context.Context, r DrainRequest) (struct{}, error) {
 		a.Node.Drain(!r.Now)

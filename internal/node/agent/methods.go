@@ -18,6 +18,8 @@ var (
 	ConflictsMethod = cluster.Method[string, []races.Entry]{Name: "admin.conflicts"}
 	// WaitsMethod does the same for the routes that wait for turns.
 	WaitsMethod = cluster.Method[string, []races.Waiting]{Name: "admin.waits"}
+	// WritesMethod finds the routes that have saved first in the caller's conflicts.
+	WritesMethod = cluster.Method[[]races.Query, []races.Write]{Name: "admin.writes"}
 	// LogLevelMethod sets the log level, and returns the previous one.
 	LogLevelMethod = cluster.Method[string, string]{Name: "admin.log-level", AnyMember: true}
 )

@@ -12,7 +12,7 @@ import (
 // Retention is how long an entry is listed after its last conflict.
 const Retention = 24 * time.Hour
 
-// The limits of a [Log]. An entry takes at most about 600 bytes.
+// The limits of a [Log]. An entry takes at most about 1,200 bytes.
 const (
 	maxConflicts = 100    // entries per tenant
 	maxRoutes    = 20     // entries per attribute
@@ -80,10 +80,27 @@ func (t *tenantLog) add(e Entry) {
 		t.makeRoom(e.Attribute)
 	} else if e.Last.Sub(earlier.(Entry).Last) < Retention {
 		e.add(earlier.(Entry).Counts)
+		e.First = earlier.(Entry).First
 	}
 	t.conflicts.Add(k, e)
 	if e.curable() {
 		t.lastCurable = e.Last
+	}
+}
+
+// addFirst adds a route that has saved first to an entry, unless that has been forgotten.
+func (l *Log) addFirst(tenant string, k key, first Route) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	t, ok := l.tenants.Peek(tenant)
+	if !ok {
+		return
+	}
+	conflicts := t.(*tenantLog).conflicts
+	if known, ok := conflicts.Peek(k); ok {
+		e := known.(Entry)
+		e.addFirst(first)
+		conflicts.Add(k, e)
 	}
 }
 

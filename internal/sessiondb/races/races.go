@@ -5,6 +5,7 @@ package races
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 )
@@ -43,12 +44,27 @@ func (c *Counts) add(more Counts) {
 	c.Refused += more.Refused
 }
 
-// Entry has the conflicts of one route over one attribute.
+// Entry has the conflicts over one attribute in which one route has saved second.
 type Entry struct {
 	Attribute string `json:"attribute"` // empty if the conflicts were over a login, logout or expiry
 	Route
 	Counts
 	Last time.Time `json:"last"` // the latest conflict
+	// First has the latest routes that have saved first, as far as they are known; see [Rivals]. Do not modify it.
+	First []Route `json:"first,omitempty"`
+}
+
+// maxFirst limits Entry.First.
+const maxFirst = 3
+
+// addFirst adds routes to e.First, and forgets the oldest ones if there are too many.
+func (e *Entry) addFirst(routes ...Route) {
+	for _, route := range routes {
+		if !slices.Contains(e.First, route) {
+			kept := e.First[max(len(e.First)+1-maxFirst, 0):]
+			e.First = slices.Concat(kept, []Route{route})
+		}
+	}
 }
 
 // curable reports whether the application could have avoided the conflicts. Any site has requests in flight when a

@@ -110,13 +110,15 @@ func TestSummarizeCombinesNodes(t *testing.T) {
 	one.AddConflict("shop", overwritten("cart_7", checkout))
 	one.AddConflict("shop", overwritten("cart_8", checkout))
 	one.AddConflict("blog", overwritten("draft", add))
-	other.AddConflict("shop", Entry{"cart_9", checkout, Counts{Refused: 1}, noon.Add(-time.Minute)})
+	other.AddConflict("shop", Entry{"cart_9", checkout, Counts{Refused: 1}, noon.Add(-time.Minute), []Route{add}})
 	other.AddConflict("shop", overwritten("cart_7", add))
 
 	got := Summarize(slices.Concat(one.Entries("shop", noon), other.Entries("shop", noon)))
 	want := []Race{{
 		Attribute: "cart_*", Counts: Counts{Overwritten: 3, Refused: 1},
-		Routes: []Entry{{"cart_*", checkout, Counts{Overwritten: 2, Refused: 1}, noon}, overwritten("cart_*", add)},
+		Routes: []Entry{
+			{"cart_*", checkout, Counts{Overwritten: 2, Refused: 1}, noon, []Route{add}}, overwritten("cart_*", add),
+		},
 	}}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got  %#v\nwant %#v", got, want)

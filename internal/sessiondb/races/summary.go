@@ -8,11 +8,12 @@ import (
 
 // Advice accompanies every list of races. Blank lines separate its paragraphs.
 //
-// It names no setting's value, because a conflict does not reveal which cure is safe: the route may be a login form,
-// and the attribute may be a CSRF token.
+// It names no value for session.independent, because a conflict does not reveal whether that is safe: the attribute may
+// be a CSRF token.
 const Advice = `Actions such as POSTs take turns, so a few conflicts are normal: a slow request has overrun its turn,
 or a route that rarely changes its session has taken none. A GET never takes a turn.
 To end all conflicts over an attribute, lock their paths, or the few lines that use the attribute.
+Do not lock the path of an upload, a long poll or the logout.
 
 Or, only for a timestamp or a hint, add the attribute to the setting session.independent.
 Its concurrent changes are then lost silently. Never do so for anything that decides access
@@ -57,6 +58,7 @@ func sum(entries []Entry) []Entry {
 	for _, e := range entries {
 		k := key{e.Attribute, e.Route}
 		e.add(sums[k].Counts)
+		e.addFirst(sums[k].First...)
 		if sums[k].Last.After(e.Last) {
 			e.Last = sums[k].Last
 		}

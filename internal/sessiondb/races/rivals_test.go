@@ -1,0 +1,83 @@
+package races
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"klatch/proto"
+)
+
+func TestRivalsFindTheLastWriterOnAnyNode(t *testing.T) {
+	for name, c := range map[string]struct {
+		attribute string
+		counts    Counts
+		missed    Overlap
+		want      []Route
+	}{
+		"on this node":       {"cart", Counts{Refused: 1}, Overlap{"ann", 1, 2}, []Route{{Path: "/add/*"}}},
+		"on another":         {"cart", Counts{Overwritten: 1}, Overlap{"ann", 1, 4}, []Route{{Path: "/remove"}}},
+		"only what it read":  {"stamp", Counts{Dropped: 1}, Overlap{"ann", 2, 3}, []Route{{Path: "/remove"}}},
+		"no innocent route":  {"cart", Counts{Refused: 1}, Overlap{"ann", 3, 4}, nil},
+		"no other session's": {"cart", Counts{Refused: 1}, Overlap{"bob", 1, 5}, nil},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			log := NewLog()
+			here, peer := NewRivals(log), NewRivals(NewLog())
+			go here.Run(t.Context(), func(_ context.Context, queries []Query) [][]Write {
+				return [][]Write{here.Find(queries), nil, peer.Find(queries)} // one node does not respond
+			})
+			e := Entry{Attribute: c.attribute, Route: Route{Path: "/checkout/7"}, Counts: c.counts, Last: noon}
+			log.AddConflict("shop", e)
+			here.Search("shop", e, c.missed)
+			synctest.Wait()
+
+			// The saves have been stored, but their nodes learn that only after the conflict.
+			here.Saved("shop", "ann", 2, Route{Path: "/add/4711"}, slices.Values([]string{"cart"}))
+			peer.Saved("shop", "ann", 3, Route{Path: "/remove"}, slices.Values([]string{"cart"}))
+			here.Saved("shop", "ann", 4, Route{Path: "/language"}, slices.Values([]string{"lang"}))
+			here.Saved("blog", "ann", 4, Route{Path: "/other-tenant"}, slices.Values([]string{"cart"}))
+			here.Saved("shop", "ann", 5, Route{Path: "/later"}, slices.Values([]string{"cart"}))
+			time.Sleep(time.Second)
+			log.AddConflict("shop", e)
+			if got := log.Entries("shop", noon)[0].First; !slices.Equal(got, c.want) {
+				t.Errorf("%s: got %v, want %v", name, got, c.want)
+			}
+		})
+	}
+}
+
+func TestRivalsAreBounded(t *testing.T) {
+	r := NewRivals(NewLog())
+	for version := range proto.Version(maxWrites) {
+		r.Saved("shop", "ann", version+1, Route{}, slices.Values([]string{"cart"}))
+		r.Search("shop", overwritten("cart", Route{}), Overlap{"ann", 1, 2}) // nothing receives it
+	}
+	cart := keyOf("shop", "ann", "cart")
+	got := r.Find([]Query{{cart, 0, maxWrites / 2}, {cart, 0, maxWrites}})
+	if want := []Write{{}, {Version: maxWrites}}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestCuresNameLockPathsThatTheFrameworkAccepts(t *testing.T) {
+	for _, c := range []struct {
+		attribute, framework, second, first string
+		want                                []string
+	}{
+		{"cart", "express", "/pay", "/cart/:id", []string{`lockPaths: ["/cart", "/pay"]`}},
+		{"cart", "tomcat", "/pay.do", "/cart/item-{id}", []string{`lockPaths="/cart,/pay.do"`}},
+		{"cart", "django", "/cart/<int:id>/add/", "/cart/", []string{`"LOCK_PATHS": ["/cart"]`}},
+		{"cart", "flask", "/", "/*/cart", nil},
+		{"cart", "webflux", "/pay", "/cart", nil},
+		{"", "express", "/poll", "/poll", nil},
+	} {
+		e := overwritten(c.attribute, Route{c.framework, "POST", c.second})
+		e.First = []Route{{c.framework, "POST", c.first}}
+		if got := Summarize([]Entry{e})[0].Cures(); !slices.Equal(got, c.want) {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}
