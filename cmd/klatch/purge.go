@@ -1,11 +1,13 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -15,6 +17,7 @@ import (
 	"klatch/internal/cli"
 	"klatch/internal/node/agent"
 	"klatch/internal/purge"
+	"klatch/proto"
 )
 
 func newPurge() *cobra.Command {
@@ -56,7 +59,7 @@ Sessions, documents and Redis keys are never purged.`,
 		case ofApplication && !ofCache:
 			return cli.Usagef("--application needs --cache")
 		case !ofCache:
-			return purgeResponses(ctx, &client, selector)
+			return purgeResponses(ctx, &client, selector.Trimmed())
 		case !isTagsOrAll(selector):
 			return cli.Usagef("--cache takes either --tag or --all, and no key, URL, --group, --prefix or --soft")
 		case ofApplication:
@@ -80,6 +83,7 @@ func purgeApplicationCache(ctx context.Context, c *cli.Client, name appcache.Nam
 	}
 	return c.Print(text, func(w io.Writer) {
 		writeReceipt(w, fmt.Sprintf("cache %q of the application %q purged", name.Cache, name.Application), receipt)
+		writePurged(w, s, tenantOf(c))
 	})
 }
 
@@ -95,6 +99,7 @@ func purgeGoCache(ctx context.Context, c *cli.Client, name string, s purge.Selec
 	}
 	return c.Print(text, func(w io.Writer) {
 		writeReceipt(w, fmt.Sprintf("Go cache %q purged", name), receipt)
+		writePurged(w, s, "all tenants")
 		if len(receipt.Unconfirmed) > 0 {
 			fmt.Fprintln(w, "if the cache sets MaxStale, they may serve the old values for that long instead")
 		}
@@ -125,6 +130,7 @@ func purgeResponses(ctx context.Context, c *cli.Client, s purge.Selector) error 
 			done = "HTTP responses marked stale"
 		}
 		writeReceipt(w, done, receipt)
+		writePurged(w, s, tenantOf(c))
 		if s.Prefix != "" && !strings.HasSuffix(s.Prefix, "/") && !s.All {
 			fmt.Fprintf(w, "the prefix covers %s only, since it matches whole path segments\n",
 				strings.Join(purge.Selector{Prefix: s.Prefix}.Paths(), " and "))
@@ -149,6 +155,28 @@ func unaffected(caches admin.Caches) string {
 		return redis
 	}
 	return "to purge an application's cache, add " + strings.Join(flags, " or ") + "; " + redis
+}
+
+func tenantOf(c *cli.Client) string { return "the tenant " + cmp.Or(c.Tenant, proto.DefaultTenant) }
+
+// writePurged says what a purge has selected, and for whom.
+func writePurged(w io.Writer, s purge.Selector, whom string) {
+	var parts []string
+	add := func(kind string, names ...string) {
+		for _, name := range names {
+			if name != "" {
+				parts = append(parts, fmt.Sprintf("%s %q", kind, strings.TrimSpace(name)))
+			}
+		}
+	}
+	add("URL", s.URLs...)
+	add("prefix", s.Prefix)
+	add("tag", s.Tags...)
+	add("group", s.Groups...)
+	if s.All {
+		parts = []string{"everything"}
+	}
+	fmt.Fprintf(w, "for %s: %s\n", whom, strings.Join(slices.Compact(parts), ", "))
 }
 
 func writeReceipt(w io.Writer, done string, receipt admin.Purged) {

@@ -19,8 +19,9 @@ func TestPurgeSaysWhatAPrefixCovers(t *testing.T) {
 		_, _ = io.WriteString(w, `{"epoch": "1", "acknowledged": ["n1"], "caches": [{"kind": "http"}]}`)
 	}))
 	defer node.Close()
-	const want = "covers /shop/te and /shop/te/*"
-	out, err := run(t, "purge", "--prefix", "/shop/te", "--admin", node.Listener.Addr().String())
+	const want = `for the tenant shop: URL "/tea", prefix "/shop/te"` + "\nthe prefix covers /shop/te and /shop/te/*"
+	out, err := run(t, "purge", " /tea ", "--prefix", "/shop/te ", "--tenant", "shop",
+		"--admin", node.Listener.Addr().String())
 	if err != nil || !strings.Contains(out, want) {
 		t.Errorf("printed %q, %v, want %q", out, err, want)
 	}
@@ -60,6 +61,8 @@ func TestPurgeSucceedsOnlyIfItInvalidates(t *testing.T) {
 		"--cache price --all":                  `No live node has the Go cache "price"`,
 		"--cache= --all":                       `No live node has the Go cache ""`,
 		"--cache stock --tag acme":             "without the option Tags",
+		"--cache prices --tag other,_acme":     "",
+		"--cache prices --tag _":               "A tag is blank",
 		"--cache prices --tag ac*":             "without wildcards",
 		"--cache prices":                       "either --tag or --all",
 		"--cache prices --all tea":             "no key",
@@ -76,7 +79,9 @@ func TestPurgeSucceedsOnlyIfItInvalidates(t *testing.T) {
 			t.Fatal(err)
 		}
 		database.Add(1)
-		out, err := run(t, strings.Fields("purge --admin "+admin+" "+args)...)
+		words := strings.Fields("purge --admin " + admin + " " + args)
+		words[len(words)-1] = strings.ReplaceAll(words[len(words)-1], "_", " ")
+		out, err := run(t, words...)
 		if (err == nil) != (refusal == "") || err != nil && !strings.Contains(err.Error(), refusal) {
 			t.Errorf("purge %s = %q, %v, want the error %q", args, out, err, refusal)
 		}

@@ -14,6 +14,7 @@ import (
 	"klatch/internal/http/problem"
 	"klatch/internal/node"
 	"klatch/internal/node/agent"
+	"klatch/internal/purge"
 )
 
 // queryTimeout is how long a node has to report its caches or conflicts.
@@ -126,7 +127,10 @@ func checkTagsOrAll(tags []string, all bool) error {
 		return problem.BadRequest("Purge either tags or all of a cache.")
 	}
 	for _, tag := range tags {
-		if tag == "" || strings.Contains(tag, "*") {
+		if strings.TrimSpace(tag) == "" {
+			return problem.BadRequest("A tag is blank. Name a tag, or purge all of the cache.")
+		}
+		if strings.Contains(tag, "*") {
 			return problem.BadRequest("%.100q is not a tag. Tags match as a whole, without wildcards.", tag)
 		}
 	}
@@ -142,7 +146,7 @@ func (s *Service) PurgeGo(ctx context.Context, values GoSelector) (Purged, error
 	if values.All {
 		return s.purge(ctx, cache.Space(values.Name), cache.AllScope)
 	}
-	return s.purge(ctx, cache.Space(values.Name), cache.TagScopes(values.Tags)...)
+	return s.purge(ctx, cache.Space(values.Name), cache.TagScopes(purge.WithTrimmed(values.Tags))...)
 }
 
 // ApplicationSelector selects values of an application cache: either those with any of the tags, or all.
@@ -172,7 +176,7 @@ func (s *Service) PurgeApplication(ctx context.Context, t *node.Tenant, values A
 	if values.All {
 		scopes = append(scopes, values.Scope())
 	}
-	for _, tag := range values.Tags {
+	for _, tag := range purge.WithTrimmed(values.Tags) {
 		scopes = append(scopes, values.TagScope(tag))
 	}
 	purged, err := s.purge(ctx, appcache.Space(t.Space), scopes...)

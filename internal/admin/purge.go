@@ -1,16 +1,24 @@
 package admin
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"math"
 	"net/url"
 	"slices"
 	"strings"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
 
 	"klatch/cluster"
 	"klatch/internal/http/problem"
 	"klatch/internal/listener/authority"
 	"klatch/internal/node"
 	"klatch/internal/purge"
+	"klatch/internal/tenant"
 	"klatch/proto"
 )
 
@@ -51,6 +59,7 @@ type Purged struct {
 // Purge invalidates a tenant's cached pages on all nodes. It then notifies the subscribers of the URLs and, if user is
 // not empty, of that user.
 func (s *Service) Purge(ctx context.Context, t *node.Tenant, pages purge.Selector, user string) (Purged, error) {
+	pages = pages.Trimmed()
 	if err := s.checkHosts(t, pages); err != nil {
 		return Purged{}, err
 	}
@@ -69,6 +78,47 @@ func (s *Service) Purge(ctx context.Context, t *node.Tenant, pages purge.Selecto
 		s.Announce(t.Space, paths, user)
 	}
 	return purged, nil
+}
+
+// maxParallelPurges limits the tenants that PurgeAllTenants purges at once.
+const maxParallelPurges = 64
+
+// PurgeAllTenants invalidates the cached pages of every tenant. It returns the nodes that have not confirmed all of it.
+func (s *Service) PurgeAllTenants(ctx context.Context) (unconfirmed []string, err error) {
+	tenants, _, err := s.Registry.List(ctx, "", math.MaxInt)
+	if err != nil {
+		return nil, err
+	}
+	tenants = append(tenants, &proto.Tenant{Name: proto.DefaultTenant})
+	var mu sync.Mutex // guards unconfirmed and done
+	done := 0
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(maxParallelPurges)
+	for _, listed := range tenants {
+		group.Go(func() error {
+			t, err := s.Tenants.ByName(listed.Name)
+			if errors.Is(err, tenant.ErrNotFound) { // it has just been removed
+				return nil
+			}
+			if err != nil || ctx.Err() != nil {
+				return cmp.Or(err, ctx.Err())
+			}
+			purged, err := s.Purge(ctx, t, purge.Selector{All: true}, "")
+			if err != nil {
+				return err
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			done++
+			unconfirmed = append(unconfirmed, purged.Unconfirmed...)
+			return nil
+		})
+	}
+	if err := group.Wait(); err != nil {
+		return nil, fmt.Errorf("only %d of %d tenants were purged: %w", done, len(tenants), err)
+	}
+	slices.Sort(unconfirmed)
+	return slices.Compact(unconfirmed), nil
 }
 
 // checkHosts refuses a purge of another tenant's URL in the default tenant. The caller has forgotten to select the

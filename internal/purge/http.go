@@ -173,6 +173,9 @@ func (s Selector) Scopes() ([]string, error) {
 		}
 	}
 	for _, group := range s.Groups {
+		if strings.TrimSpace(group) == "" {
+			return nil, invalid("the name of a group is blank")
+		}
 		scopes = append(scopes, scope(soft+groupScope, group))
 	}
 	if s.Prefix != "" {
