@@ -58,7 +58,7 @@ func (p player) do(what string, action chromedp.Action[chromedp.Void]) {
 // actOn is a script that runs statements on a selected element, or throws the reason why a user could not use it yet.
 const actOn = `{
 	if (document.readyState != "complete") throw Error("the page is loading")
-	const element = document.querySelector(%q + ":not(:disabled)")
+	const element = document.querySelector(%q + ":not(:disabled, [aria-disabled=true])")
 	if (!element) throw Error("it is missing or disabled")
 	element.scrollIntoView({block: "center", behavior: "instant"})
 	const onTop = box => element.contains(document.elementFromPoint(box.x + box.width / 2, box.y + box.height / 2))
@@ -92,10 +92,10 @@ func (p player) fill(selector, text string) {
 	p.act(selector, fmt.Sprintf("element.value = %q", text))
 }
 
-// try clicks a button if it is currently visible.
+// try clicks a button if it is currently enabled.
 func (p player) try(selector string) {
 	p.t.Helper()
-	script := fmt.Sprintf("{ const button = document.querySelector(%q); if (!button.hidden) button.click() }", selector)
+	script := fmt.Sprintf("document.querySelector(%q).click()", selector)
 	p.do("try "+selector, chromedp.Steps(chromedp.Evaluate[chromedp.Void](script)))
 }
 
@@ -158,7 +158,7 @@ func TestCasinoRoundSurvivesKillOfDealer(t *testing.T) {
 		deal()
 	}
 
-	killed := strings.TrimPrefix(ann.waitFor("#kill:enabled", "Pull the plug on "), "Pull the plug on ")
+	killed := strings.TrimPrefix(ann.waitFor("#kill[aria-disabled=false]", "Pull the plug on "), "Pull the plug on ")
 	ann.click("#kill")
 	outcome := ann.waitFor("#outcome", "The game resumed after")
 	if !strings.Contains(outcome, killed+" is down") || !strings.Contains(outcome, "2,000 chips are accounted for") {

@@ -42,7 +42,7 @@ async function send(method, path, body) {
 	}
 }
 
-// act sends actions sequentially. A double click counts once.
+// act sends actions sequentially. It ignores one that is still in flight.
 function act(what) {
 	const form = new URLSearchParams(what).toString();
 	if (form !== action) completed = completed.then(async () => {
@@ -102,6 +102,13 @@ function list(parent, items, create, update = () => {}) {
 	});
 }
 
+// enable turns a button on or off. It keeps its place, or the second click of a double click would hit its neighbor. It
+// also keeps the keyboard's focus, which the attribute "disabled" would take away.
+function enable(button, on) {
+	button.ariaDisabled = !on;
+	button.tabIndex = on ? 0 : -1;
+}
+
 const copy = id => () => $(id).content.firstElementChild.cloneNode(true);
 
 const showCards = (element, cards) => list(element, cards, draw, (old, card) => old.dataset.card === card || old.replaceWith(draw(card)));
@@ -154,6 +161,7 @@ const here = () => decodeURIComponent(location.hash.slice(1));
 
 function render() {
 	if (!latest) return;
+	const focused = document.activeElement;
 	$("#you").hidden = false;
 	$("#name").textContent = latest.name;
 	$("#hint").hidden = !latest.demo;
@@ -175,6 +183,7 @@ function render() {
 	});
 	if (table) showTable(table);
 	showServers(table);
+	if (focused?.closest("[hidden]")) $(table ? "#table" : "#lobby").focus({preventScroll: true});
 }
 
 function showTable(table) {
@@ -186,26 +195,21 @@ function showTable(table) {
 	if ($("#status").textContent !== status) $("#status").textContent = status;
 	showClock(table);
 
-	const moves = table.turn?.player === latest.player ? table.turn.moves : [];
+	const turn = table.turn?.player === latest.player ? table.turn : {moves: []};
 	const purse = latest.chips + (seat?.bet ?? 0), open = seat && !table.turn;
+	const canMatchBet = latest.chips >= seat?.hands?.[turn.hand]?.bet;
 	const allowed = {
-		join: !seat && table.seats.length < 5, leave: true, deal: open && seat.bet > 0 && !seat.ready,
-		bet: open && purse >= 10, refill: open && purse < 10,
+		deal: open && seat.bet > 0 && !seat.ready,
+		hit: turn.moves.includes("hit"), stand: turn.moves.includes("stand"),
+		double: turn.moves.includes("double") && canMatchBet, split: turn.moves.includes("split") && canMatchBet,
 	};
-	const focused = document.activeElement;
-	for (const button of document.querySelectorAll("#table [data-do]")) {
-		button.hidden = !(allowed[button.dataset.do] || moves.includes(button.dataset.do));
-		if (["double", "split"].includes(button.dataset.do) && !button.hidden) {
-			button.disabled = latest.chips < seat.hands[table.turn.hand].bet;
-		}
-		if (button.dataset.bet) {
-			button.disabled = purse < button.dataset.bet;
-			button.setAttribute("aria-pressed", seat?.bet == button.dataset.bet);
-		}
+	for (const [move, yes] of Object.entries(allowed)) enable($(`[data-do=${move}]`), yes);
+	for (const chip of document.querySelectorAll(".chip")) {
+		enable(chip, open && purse >= chip.dataset.bet);
+		chip.ariaPressed = seat?.bet == chip.dataset.bet;
 	}
-	$("#bets").hidden = !allowed.bet;
-	// Move the focus to the next available action, for keyboard users.
-	if (focused?.closest("#controls") && focused.hidden) $("#controls button:not([hidden], :disabled, .chip), #controls .chip:not([hidden], :disabled)")?.focus();
+	$("[data-do=join]").hidden = !!seat || table.seats.length >= 5;
+	$("[data-do=refill]").hidden = !open || purse >= 10;
 }
 
 // showClock shows the last 20 seconds before the table's deadline.
@@ -223,6 +227,7 @@ function showClock(table) {
 // ---- server controls
 
 const servers = new Map(); // name → whether it is running
+let killing = false;
 
 function showServers(table) {
 	const last = table?.dealtBy;
@@ -239,7 +244,7 @@ function showServers(table) {
 	const victim = servers.get(last) ? last : latest.server;
 	$("#kill").dataset.name = victim;
 	$("#kill").textContent = `Pull the plug on ${victim}`;
-	$("#kill").disabled = [...servers.values()].filter(Boolean).length < 2;
+	enable($("#kill"), !killing && [...servers.values()].filter(Boolean).length > 1);
 }
 
 async function countServers() {
@@ -325,9 +330,12 @@ async function lookAround() {
 // Measure the pause from the kill until this page receives a change made after it.
 $("#kill").onclick = async () => {
 	const name = $("#kill").dataset.name, table = here();
-	$("#kill").disabled = true;
+	killing = true;
+	render();
 	const began = performance.now();
 	await send("DELETE", "nodes/" + name); // 404 means it is already down
+	servers.set(name, false);
+	killing = false;
 	if (latest.tables.some(t => t.name === table && t.seats.some(seat => seat.player === latest.player))) {
 		const seen = new Promise(done => onUpdate = done);
 		await Promise.all([seen, act({do: "join", table})]); // rejoining keeps the seat but counts as a change
@@ -338,15 +346,24 @@ $("#kill").onclick = async () => {
 };
 
 $("#add").onclick = async () => {
-	$("#add").disabled = true;
+	enable($("#add"), false);
 	$("#outcome").textContent = "Starting a server…";
 	const response = await fetch("nodes", {method: "POST"}).catch(() => null);
 	$("#outcome").textContent = response?.ok ? `${(await response.json()).name} has joined.` : "The server failed to start.";
-	$("#add").disabled = false;
+	enable($("#add"), true);
 	await countServers();
 };
 
 // ---- player actions
+
+// A double click counts once, even if the first click has changed what is under the pointer.
+document.addEventListener("click", event => {
+	const control = event.target.closest("button, a");
+	if (control && (event.detail > 1 || control.ariaDisabled === "true" || control.ariaPressed === "true")) {
+		event.preventDefault();
+		event.stopPropagation();
+	}
+}, {capture: true});
 
 document.addEventListener("click", event => {
 	const button = event.target.closest("[data-do]"), link = event.target.closest("#tables a");
@@ -357,8 +374,8 @@ document.addEventListener("click", event => {
 });
 
 $("#table").addEventListener("keydown", event => {
-	if (event.ctrlKey || event.metaKey || event.altKey) return;
-	$(`#controls [aria-keyshortcuts="${CSS.escape(event.key.toLowerCase())}"]:not([hidden])`)?.click();
+	if (event.repeat || event.ctrlKey || event.metaKey || event.altKey) return;
+	$(`#controls [aria-keyshortcuts="${CSS.escape(event.key.toLowerCase())}"]`)?.click();
 });
 
 addEventListener("hashchange", render);
