@@ -2,7 +2,9 @@ package console
 
 import (
 	"cmp"
+	"context"
 	"net/http"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -10,34 +12,62 @@ import (
 )
 
 // serveAction asks the visitor to confirm the action, or performs it once they have.
+//
+// Each question has a ticket in its URL, which is good for one run. So a double click logs everyone out only once, and
+// going back to the question shows its result.
 func (r request) serveAction(a page.Action) {
+	ticket := r.ticket()
+	if r.http.Method == http.MethodPost {
+		r.conclude(cmp.Or(ticket, r.newResultKey()), func() message { return r.perform(a) })
+		return
+	}
+	switch result, ran := r.console.results.get(ticket); {
+	case ran && result.Status == http.StatusOK:
+		r.show(result)
+	case ran || ticket == resultKey{}: // after a failure, the visitor may try again
+		to, _ := r.newTicket()
+		r.redirect(to)
+	default:
+		r.ask(a)
+	}
+}
+
+// ask shows the confirmation prompt.
+func (r request) ask(a page.Action) {
 	p, err := a.Prepare(r.forPage(r.ctx))
 	if err != nil {
 		r.fail(http.StatusBadRequest, err)
 		return
 	}
-	back := cmp.Or(p.Back, r.visitor.inTenant(section(a.Path)))
-	if r.http.Method != http.MethodPost {
-		r.write(http.StatusOK, "confirm", frame{Title: p.Title, Data: struct {
-			page.Plan
-			To, Back string
-		}{p, r.http.URL.RequestURI(), back}})
-		return
+	p.Back = cmp.Or(p.Back, r.visitor.inTenant(section(a.Path)))
+	r.write(http.StatusOK, "confirm", frame{Title: p.Title, Data: struct {
+		page.Plan
+		To string
+	}{p, r.http.URL.RequestURI()}})
+}
+
+// perform runs and audits the action.
+func (r request) perform(a page.Action) message {
+	// The second click of a double click cancels the first request, whose result it then waits for.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.ctx), requestTimeout)
+	defer cancel()
+	p, err := a.Prepare(r.forPage(ctx))
+	if err != nil {
+		return r.failure(http.StatusBadRequest, err)
 	}
 	note, err := p.Run()
-	fields := []zap.Field{zap.String("action", r.http.URL.RequestURI())}
+	fields := []zap.Field{zap.String("action", r.withoutTicket())}
 	if p.Subject != "" {
 		fields = []zap.Field{
 			zap.String("action", a.Path), zap.String("tenant", r.visitor.Tenant()), zap.String("subject", p.Subject),
 		}
 	}
 	r.audit("console action", append(fields, zap.Error(err))...)
-	switch {
-	case err != nil:
-		r.fail(statusOf(err), err)
-	case note != "":
-		r.write(http.StatusOK, "message", frame{Title: "Done", Path: back, Data: note})
-	default:
-		r.redirect(back)
+	if err != nil {
+		return r.failure(statusOf(err), err)
+	}
+	return message{
+		Status: http.StatusOK, Title: "Done", Text: p.Done, Note: note, At: time.Now(),
+		Back: cmp.Or(p.Back, r.visitor.inTenant(section(a.Path))), Tenant: r.visitor.tenant,
 	}
 }

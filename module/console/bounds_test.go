@@ -39,8 +39,8 @@ func TestLargePageNeedsTheBudget(t *testing.T) {
 	c.host.Buffers = budget.New(0)
 	defer c.close()
 	for size, want := range map[int]int{100: http.StatusOK, budget.Small: http.StatusServiceUnavailable} {
-		w := httptest.NewRecorder()
-		request{console: c, w: w}.write(http.StatusOK, "message", frame{Data: strings.Repeat("x", size)})
+		w, long := httptest.NewRecorder(), message{Text: strings.Repeat("x", size)}
+		request{console: c, w: w}.write(http.StatusOK, "message", frame{Data: long})
 		if w.Code != want {
 			t.Errorf("a page with %d bytes of data has status %d, want %d", size, w.Code, want)
 		}

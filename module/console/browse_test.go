@@ -135,7 +135,7 @@ func TestRoutesRefuseAnotherTenantsToken(t *testing.T) {
 	token, line, _ := access.NewToken("keeper", "admin:shop")
 	for pattern := range withoutCluster().Handlers() {
 		method, path, _ := strings.Cut(strings.TrimSuffix(pattern, "{$}"), " ")
-		if slices.Contains([]string{"/", "/assets/", loginPath, "/logout"}, path) {
+		if slices.Contains([]string{"/", "/assets/", loginPath, "/logout", resultPath}, path) {
 			continue
 		}
 		_, server, _ := start(t, line)

@@ -94,11 +94,13 @@ func applicationRow(cache admin.Cache, tenant string) cacheRow {
 
 func (c *console) httpRow(cache admin.Cache, tenant string, allTenants bool) cacheRow {
 	row := cacheRow{Cache: cache, Title: "HTTP responses", Sized: allTenants}
+	row.Clear = page.PurgePath + "?by=all&tenant=" + url.QueryEscape(tenant)
 	if allTenants && c.hasTenants() {
 		row.Note = "of all tenants"
+		row.Clear = page.PurgeAllPath
 	}
-	if slices.ContainsFunc(c.actions, func(a page.Action) bool { return a.Path == page.PurgePath }) {
-		row.Clear = page.PurgePath + "?by=all&tenant=" + url.QueryEscape(tenant)
+	if !slices.ContainsFunc(c.actions, func(a page.Action) bool { return a.Path == page.PurgePath }) {
+		row.Clear = ""
 	}
 	return row
 }
@@ -117,11 +119,13 @@ func (c *console) redisRow(cache admin.Cache, tenant string) cacheRow {
 // purgeGoCache invalidates the values of a Go cache that have a tag, or all of them.
 func purgeGoCache(r page.Request) (page.Plan, error) {
 	values := admin.GoSelector{Name: r.Query.Get("name"), Tags: r.Query["tag"], All: !r.Query.Has("tag")}
-	what, subject := describePurge(fmt.Sprintf("Go cache %.64q", values.Name), values.Tags)
+	cache := fmt.Sprintf("Go cache %.64q", values.Name)
+	what, subject := describePurge(cache, values.Tags)
 	return page.Plan{
-		Title:   fmt.Sprintf("Purge the Go cache %.64q?", values.Name),
+		Title:   "Purge the " + cache + "?",
 		Text:    what + " will be purged on all nodes, for all tenants. The next read loads them again.",
 		Do:      "Purge",
+		Done:    fmt.Sprintf("%s in the %s were purged, for all tenants.", what, cache),
 		Subject: subject,
 		Run: func() (string, error) {
 			purged, err := r.Admin.PurgeGo(r.Context(), values)
@@ -149,6 +153,7 @@ func purgeApplicationCache(r page.Request) (page.Plan, error) {
 		Title:   "Purge the " + cache + "?",
 		Text:    what + " will be purged in all of the application's processes. The next read loads them again.",
 		Do:      "Purge",
+		Done:    fmt.Sprintf("%s in the %s were purged, for the tenant %q.", what, cache, tenant.Name),
 		Subject: subject,
 		Run: func() (string, error) {
 			purged, err := r.Admin.PurgeApplication(r.Context(), tenant, values)
@@ -162,6 +167,6 @@ func describePurge(cache string, tags []string) (what, subject string) {
 	if len(tags) == 0 {
 		return "All values", cache
 	}
-	joined := strings.Join(tags, " or ")
-	return "All values with the tag " + joined, cache + ", tag " + redact.Name(joined)
+	joined := strings.TrimSpace(strings.Join(tags, " or "))
+	return fmt.Sprintf("All values with the tag %.200q", joined), cache + ", tag " + redact.Name(joined)
 }

@@ -23,6 +23,7 @@ func New() server.Module {
 type console struct {
 	host     *module.Host
 	logins   logins
+	results  *results
 	sessions sessionCounter
 	open     context.Context // canceled by Drain
 	close    context.CancelFunc
@@ -36,7 +37,7 @@ type console struct {
 }
 
 func newConsole() *console {
-	c := &console{templates: map[string]func() *template.Template{}}
+	c := &console{results: newResults(), templates: map[string]func() *template.Template{}}
 	c.open, c.close = context.WithCancel(context.Background())
 	return c
 }
@@ -85,13 +86,21 @@ func (c *console) Handler(listener string, next http.Handler) http.Handler {
 		mux.Handle(pattern, handler)
 	}
 	pages := inbound.LocalOnly(c.host.AdminHosts, secure(inbound.SameOrigin(mux)))
+	notFound := secure(c.handle(request.showNotFound))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if _, pattern := mux.Handler(r); pattern != "" && fromBrowser(r) {
+		switch _, pattern := mux.Handler(r); {
+		case pattern != "" && fromBrowser(r):
 			api.SetDeadlines(w, r, requestTimeout)
 			pages.ServeHTTP(w, r)
-			return
+		case isTypedAddress(r):
+			catcher := &notFoundCatcher{ResponseWriter: w}
+			next.ServeHTTP(catcher, r)
+			if catcher.caught {
+				notFound.ServeHTTP(w, r)
+			}
+		default:
+			next.ServeHTTP(w, r)
 		}
-		next.ServeHTTP(w, r)
 	})
 }
 
@@ -101,16 +110,16 @@ func (c *console) Handlers() map[string]http.Handler {
 		"GET /assets/":      assets(),
 		"GET " + loginPath:  c.handle(request.showLogin),
 		"POST " + loginPath: c.handle(request.logIn),
+		"GET " + resultPath: c.handle(request.showResult),
 		"POST /logout":      c.handle(request.logOut),
 	}
 	for _, p := range c.pages {
-		show := c.with(p.Need, nil, func(r request) { r.servePage(p, p.Load) })
-		all["GET "+exactly(p.Path)] = show
+		all["GET "+exactly(p.Path)] = c.with(p.Need, nil, func(r request) { r.servePage(p) })
 		if p.Form {
-			all["POST "+p.Path] = show
+			all["POST "+p.Path] = c.with(p.Need, nil, request.servePost)
 		}
 		if p.Find != nil {
-			all["POST "+p.Path+"/find"] = c.with(p.Need, nil, func(r request) { r.servePage(p, p.Find) })
+			all["POST "+p.Path+"/find"] = c.with(p.Need, nil, func(r request) { r.serveFind(p) })
 		}
 	}
 	for _, a := range c.actions {
@@ -132,6 +141,12 @@ func exactly(path string) string {
 func fromBrowser(r *http.Request) bool {
 	return r.Method == http.MethodPost || strings.HasPrefix(r.URL.Path, "/assets/") ||
 		inbound.AcceptsHTML(r) || isStream(r)
+}
+
+// isTypedAddress reports whether r may come from a browser's address bar. The API's paths do not count, because some
+// programs accept HTML too, as Java's HttpURLConnection does.
+func isTypedAddress(r *http.Request) bool {
+	return r.Method == http.MethodGet && inbound.AcceptsHTML(r) && !strings.HasPrefix(r.URL.Path, "/v1/")
 }
 
 // isStream reports whether r is the EventSource request of an open page.

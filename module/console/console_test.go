@@ -16,6 +16,7 @@ import (
 	"sync"
 	"testing"
 	"testing/fstest"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/zap"
@@ -305,6 +306,24 @@ func TestLivePageShowsFailedNode(t *testing.T) {
 	f.mu.Unlock()
 	for !strings.Contains(next(), "n3 has failed.") {
 	}
+}
+
+// The page's script takes a silent stream for a frozen node.
+func TestLivePageWithoutChangesGetsHeartbeats(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := withoutCluster()
+		defer c.close()
+		c.pages[len(c.pages)-1].Live = true // the module's page, which never changes
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		r := httptest.NewRequestWithContext(ctx, http.MethodGet, "http://localhost/site", nil)
+		r.Header.Set("Accept", "text/event-stream")
+		w := httptest.NewRecorder()
+		c.Handler("admin", http.NotFoundHandler()).ServeHTTP(w, r)
+		if got := strings.Count(w.Body.String(), "event: heartbeat\ndata: "); got < 3 {
+			t.Errorf("got %d heartbeats in five seconds, want at least 3: %s", got, w.Body)
+		}
+	})
 }
 
 func TestLoginWithToken(t *testing.T) {

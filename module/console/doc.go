@@ -6,7 +6,7 @@
 //
 // Pages are rendered on the server with html/template. An open page is re-rendered four times a second and, if it has
 // changed, pushed to the browser as a server-sent event. One small script, assets/console.js, patches the DOM, so pages
-// need no scripts of their own and still work without JavaScript.
+// need no scripts of their own and still work without JavaScript. Every POST ends in a redirect; see result.go.
 //
 // To add a page, see pages.go.
 package console

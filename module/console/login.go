@@ -135,25 +135,46 @@ func (r *request) identify() bool {
 // with wraps serve in a permission check. Unauthenticated visitors are sent to the login page.
 func (c *console) with(need admin.Permission, host page.HostFunc, serve func(request)) http.Handler {
 	return c.handle(func(r request) {
-		switch {
-		case r.identify():
+		if r.identify() {
 			r.authorize(need, host, serve)
-		case r.http.Method == http.MethodGet && !isStream(r.http):
-			r.redirect(loginPath + "?to=" + url.QueryEscape(r.http.URL.RequestURI()))
-		default:
-			r.writeLogin(http.StatusUnauthorized, "/", "")
+		} else {
+			r.askForLogin()
 		}
 	})
 }
 
-// writeLogin renders the login page, with an optional error message. After the login, the browser is sent to the
-// path to.
-func (r request) writeLogin(status int, to, message string) {
-	r.visitor = visitor{}
-	r.write(status, "login", frame{Title: "Log in", Data: struct{ To, Error string }{to, message}})
+// askForLogin responds to a visitor who has not logged in, or whose login has ended.
+func (r request) askForLogin() {
+	if isStream(r.http) {
+		http.Error(r.w, "Log in first.", http.StatusUnauthorized)
+		return
+	}
+	r.redirectToLogin(r.http.URL.RequestURI(), "")
 }
 
-func (r request) showLogin() { r.writeLogin(http.StatusOK, r.http.URL.Query().Get("to"), "") }
+// loginErrors has the messages of the login page, by the name in its query.
+var loginErrors = map[string]message{
+	"token": {Status: http.StatusUnauthorized, Text: "This node does not know the token."},
+	"limit": {
+		Status: http.StatusServiceUnavailable, Text: "Too many people are logged in with this token. Try again later.",
+	},
+}
+
+// redirectToLogin sends the browser to the login page, which shows one of loginErrors and then leads to the URL to.
+func (r request) redirectToLogin(to, loginError string) {
+	query := url.Values{"to": {to}}
+	if loginError != "" {
+		query.Set("error", loginError)
+	}
+	r.redirect(loginPath + "?" + query.Encode())
+}
+
+func (r request) showLogin() {
+	query := r.http.URL.Query()
+	refusal := loginErrors[query.Get("error")]
+	form := struct{ To, Error string }{query.Get("to"), refusal.Text}
+	r.write(cmp.Or(refusal.Status, http.StatusOK), "login", frame{Title: "Log in", Data: form})
+}
 
 func (r request) logIn() {
 	r.http.Body = http.MaxBytesReader(r.w, r.http.Body, maxForm)
@@ -161,13 +182,12 @@ func (r request) logIn() {
 	r.visitor.token = r.console.host.Admin.Guard.Login("default", strings.TrimSpace(r.http.PostFormValue("token")))
 	if r.visitor.token == nil {
 		r.console.host.Admin.Guard.Refuse(r.http.RemoteAddr, access.UnknownToken, "")
-		r.writeLogin(http.StatusUnauthorized, to, "This node does not know the token.")
+		r.redirectToLogin(to, "token")
 		return
 	}
 	id := r.console.logins.add(r.visitor.token, time.Now())
 	if id == "" {
-		r.writeLogin(http.StatusServiceUnavailable, to,
-			"Too many people are logged in with this token. Try again later.")
+		r.redirectToLogin(to, "limit")
 		return
 	}
 	r.audit("console login")

@@ -40,8 +40,9 @@ func drain(r page.Request) (page.Plan, error) {
 		Title: "Drain " + n.Name + "?",
 		Text: "The node fails its readiness check, finishes its requests and exits. Users stay logged in. " +
 			"To bring it back, restart it on its machine.",
-		Do:  "Drain " + n.Name,
-		Run: func() (string, error) { return "", r.Admin.Drain(r.Context(), n.Name, agent.DrainRequest{}) },
+		Do:   "Drain " + n.Name,
+		Done: "The drain of " + n.Name + " has begun.",
+		Run:  func() (string, error) { return "", r.Admin.Drain(r.Context(), n.Name, agent.DrainRequest{}) },
 	}, err
 }
 
@@ -54,8 +55,9 @@ func removeMember(r page.Request) (page.Plan, error) {
 		Title: "Remove " + n.Name + "?",
 		Text: "Do this only if the node is gone for good: after a pause or a partition, it rejoins by itself. " +
 			"The other nodes stop trying to reconnect to it. If it is restarted, it joins as a new node.",
-		Do:  "Remove " + n.Name,
-		Run: func() (string, error) { return "", r.Admin.Cluster.RemoveMember(r.Context(), n.Name) },
+		Do:   "Remove " + n.Name,
+		Done: n.Name + " was removed.",
+		Run:  func() (string, error) { return "", r.Admin.Cluster.RemoveMember(r.Context(), n.Name) },
 	}, err
 }
 
@@ -66,6 +68,7 @@ func setLogLevel(r page.Request) (page.Plan, error) {
 		Title: fmt.Sprintf("Set the log level of %s to %s?", n.Name, level),
 		Text:  "The node will log at this level and above. A restart restores the configured level.",
 		Do:    "Set log level",
+		Done:  fmt.Sprintf("The log level of %s was set to %s.", n.Name, level),
 		Run: func() (string, error) {
 			_, err := r.Admin.SetLogLevel(r.Context(), n.Name, level)
 			return "", err

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"strings"
 
 	"klatch/internal/access"
 	"klatch/internal/admin"
@@ -37,7 +38,7 @@ func (r request) authorize(need admin.Permission, host page.HostFunc, serve func
 		}
 		text := fmt.Sprintf("Your token %s lacks the scope %s for %s. Log in with another one.",
 			r.visitor.token.Name, need.Scope, whose)
-		r.write(http.StatusForbidden, "message", frame{Title: "Not allowed", Data: text})
+		r.tell(message{Status: http.StatusForbidden, Title: "Not allowed", Text: text, Back: "/"})
 	}
 }
 
@@ -47,7 +48,7 @@ func (r *request) chooseTenant(need admin.Permission, host page.HostFunc) error 
 	if !need.OfTenant {
 		return nil
 	}
-	name := r.http.FormValue("tenant")
+	name := strings.ToLower(strings.TrimSpace(r.http.FormValue("tenant"))) // no name has capitals or spaces
 	if host != nil && host(r.query) != "" {
 		found, err := r.console.host.Admin.Tenants.ByHost(host(r.query))
 		if err != nil {

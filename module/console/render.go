@@ -7,7 +7,6 @@ import (
 	"embed"
 	"encoding/hex"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"html/template"
 	"io"
@@ -19,13 +18,9 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/admin"
 	"klatch/internal/admin/page"
 	"klatch/internal/api"
 	"klatch/internal/budget"
-	"klatch/internal/record/pager"
-	"klatch/internal/tenant"
-	"klatch/store"
 )
 
 //go:embed assets pages
@@ -109,23 +104,6 @@ func (r request) write(status int, name string, f frame) {
 	_, _ = io.WriteString(r.w, text) // fails only if the visitor is gone
 }
 
-// statusOf returns the HTTP status for the error of a page or an action.
-func statusOf(err error) int {
-	switch {
-	case errors.As(err, new(page.InputError)), errors.Is(err, pager.ErrInvalidPaging),
-		errors.Is(err, store.ErrInvalid):
-		return http.StatusBadRequest
-	case errors.Is(err, store.ErrNotFound), errors.Is(err, tenant.ErrNotFound):
-		return http.StatusNotFound
-	}
-	return http.StatusBadGateway
-}
-
-// fail responds with an error page.
-func (r request) fail(status int, err error) {
-	r.write(status, "message", frame{Title: "Not done", Data: admin.Sentence(err.Error())})
-}
-
 // templateName returns the name of the page's template.
 func templateName(p page.Page) string {
 	return cmp.Or(strings.ReplaceAll(p.Path[1:], "/", "-"), "overview")
@@ -138,29 +116,45 @@ func section(path string) string {
 }
 
 // servePage responds with the page, or with its live-update stream.
-func (r request) servePage(p page.Page, load page.Loader) {
+func (r request) servePage(p page.Page) {
 	if isStream(r.http) && p.Live {
 		r.stream(p)
 		return
 	}
-	data, err := load(r.forPage(r.ctx))
+	forPage := r.forPage(r.ctx)
+	forPage.Posted = p.Form && r.console.results.remove(r.ticket())
+	data, err := p.Load(forPage)
 	if err != nil {
 		r.fail(statusOf(err), err)
-		return
-	}
-	if to, ok := data.(page.Redirect); ok {
-		r.redirect(string(to))
 		return
 	}
 	f := frame{Title: p.Title, Path: section(p.Path), Data: data, Live: p.Live}
 	r.write(http.StatusOK, templateName(p), f)
 }
 
+// servePost sends the browser back to the page whose form it has posted, with a ticket for one view.
+func (r request) servePost() {
+	to, ticket := r.newTicket()
+	r.console.results.once(ticket, func() message { return message{Status: http.StatusOK, Back: "/"} })
+	r.redirect(to)
+}
+
+// serveFind sends the browser to the page that matches its search.
+func (r request) serveFind(p page.Page) {
+	to, err := p.Find(r.forPage(r.ctx))
+	if err != nil {
+		r.fail(statusOf(err), err)
+		return
+	}
+	r.redirect(to)
+}
+
 const (
 	// redrawEvery is the interval at which an open page is re-rendered.
 	redrawEvery = 250 * time.Millisecond
-	// heartbeat is the keep-alive interval of a live-update stream.
-	heartbeat = 10 * time.Second
+	// heartbeat is the longest silence of a live-update stream. After five times that, assets/console.js declares the
+	// page out of date.
+	heartbeat = time.Second
 )
 
 // stream pushes the page's content whenever it changes, until the visitor disconnects or loses access.
@@ -173,7 +167,7 @@ func (r request) stream(p page.Page) {
 	tick := time.NewTicker(redrawEvery)
 	defer tick.Stop()
 	last, sent := "", time.Time{}
-	// When the visitor loses access, the stream ends. The browser then reconnects and gets the error.
+	// When the visitor loses access, the stream ends. The browser then reloads, and gets the error.
 	for r.identify() && r.visitor.token.Allows(p.Need.Scope, "") {
 		data, err := p.Load(r.forPage(ctx))
 		if err != nil {
@@ -184,11 +178,11 @@ func (r request) stream(p page.Page) {
 		case err != nil:
 		case now != last:
 			text, _ := json.Marshal(now) // marshaling a string cannot fail
-			err = api.Push(r.w, fmt.Sprintf("retry: 1000\ndata: %s\n\n", text))
+			err = api.Push(r.w, fmt.Sprintf("data: %s\n\n", text))
 			last = now
 			sent = time.Now()
 		case time.Since(sent) > heartbeat:
-			err = api.Push(r.w, ": \n\n")
+			err = api.Push(r.w, "event: heartbeat\ndata: {}\n\n") // a script cannot see a comment
 			sent = time.Now()
 		}
 		if err != nil {

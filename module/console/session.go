@@ -3,7 +3,6 @@ package console
 import (
 	"errors"
 	"fmt"
-	"net/http"
 	"unicode/utf8"
 
 	"go.uber.org/zap"
@@ -43,7 +42,7 @@ func newAttribute(name string, data []byte) attribute {
 	return attribute{name, fmt.Sprintf(format, maxShown, data), len(data)}
 }
 
-// showSession shows the session whose ID is in the query. A POST reveals its attributes, and writes an audit line.
+// showSession shows the session whose ID is in the query. Its form reveals the attributes, and writes an audit line.
 func showSession(r page.Request) (any, error) {
 	id := r.Query.Get("id")
 	if !rules.ValidID(id) {
@@ -58,7 +57,7 @@ func showSession(r page.Request) (any, error) {
 		return nil, err
 	}
 	details := sessionDetails{ID: id, Session: s}
-	if s != nil && r.Method == http.MethodPost {
+	if s != nil && r.Posted {
 		access.Audit(r.Admin.Logger, r.Caller.Name, r.RemoteAddr, "values revealed in the console",
 			zap.String("tenant", tenant.Name), zap.String("session", id))
 		for name, v := range s.All() {

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/url"
@@ -17,6 +18,9 @@ import (
 
 // maxLookups limits the store reads for one pasted Cookie header.
 const maxLookups = 32
+
+// noMatch is the query parameter of a list that is the result of a futile search.
+const noMatch = "no-match"
 
 // errUnreadable replaces a store error that may quote a secret from the request.
 var errUnreadable = errors.New("the store cannot be read: try again")
@@ -53,6 +57,9 @@ func listSessions(r page.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if r.Query.Has(noMatch) {
+		return sessionsPage{NoMatch: true}, nil
+	}
 	shown := sessionsPage{Cursor: r.Query.Get("cursor"), User: r.Query.Get("user")}
 	shown.Application = sessions.Application().Name()
 	paging := pager.Paging{Cursor: shown.Cursor}
@@ -60,21 +67,23 @@ func listSessions(r page.Request) (any, error) {
 	return shown, err
 }
 
-// findSessions redirects to the page for the filter form's input. The search text may be a secret, so it is sent by
+// findSessions returns the page for the filter form's input. The search text may be a secret, so it is sent by
 // POST and echoed only if it turns out to be an ID or the start of a user name.
-func findSessions(r page.Request) (any, error) {
+func findSessions(r page.Request) (string, error) { return find(r, "/sessions", "user", match) }
+
+// find returns the URL that match finds for a field of the form, or else that of the list at path with a note.
+func find(
+	r page.Request, path, field string, match func(page.Request, *node.Tenant, string) (string, error),
+) (string, error) {
 	tenant, err := r.Tenant()
 	if err != nil {
-		return nil, page.BadInput(err)
+		return "", err
 	}
-	switch to, err := match(r, tenant, strings.TrimSpace(r.PostFormValue("user"))); {
-	case err != nil && !errors.Is(err, store.ErrInvalid): // an invalid key just matches no user
-		return nil, errUnreadable
-	case to == "":
-		return sessionsPage{NoMatch: true}, nil
-	default:
-		return page.Redirect(to), nil
+	to, err := match(r, tenant, strings.TrimSpace(r.PostFormValue(field)))
+	if err != nil && !errors.Is(err, store.ErrInvalid) { // an invalid key just matches no user
+		return "", errUnreadable
 	}
+	return cmp.Or(to, path+"?"+url.Values{noMatch: {"1"}, "tenant": {tenant.Name}}.Encode()), nil
 }
 
 // match returns the URL of the page for a search text, or "" if nothing matches.
@@ -158,6 +167,7 @@ func endSessions(r page.Request) (page.Plan, error) {
 		Text: "All sessions of this user end, in all applications and on all nodes. " +
 			"Changes that were not saved are lost.",
 		Do:      "Log out everywhere",
+		Done:    fmt.Sprintf("The sessions of %.64q in the tenant %q have ended.", user, tenant.Name),
 		Subject: fmt.Sprintf("all sessions of %.256q", user),
 		Run:     func() (string, error) { return r.Receipt(sessions.Users().LogoutUser(r.Context(), user)) },
 	}
@@ -165,6 +175,7 @@ func endSessions(r page.Request) (page.Plan, error) {
 		p.Title = fmt.Sprintf("Log out %.64q everywhere in %.64q?", user, name)
 		p.Text = "This user's sessions in this application end on all nodes, and so do those without an application. " +
 			"Changes that were not saved are lost."
+		p.Done = fmt.Sprintf("The sessions of %.64q in %.64q, in the tenant %q, have ended.", user, name, tenant.Name)
 		p.Subject += fmt.Sprintf(" in %.256q", name)
 	}
 	return p, nil
@@ -181,6 +192,7 @@ func logoutAll(r page.Request) (page.Plan, error) {
 		Text: "All sessions end on all nodes, including those of anonymous visitors, and their attributes are lost. " +
 			"Sessions in Redis keys remain.",
 		Do:      "Log out everyone",
+		Done:    fmt.Sprintf("All sessions of the tenant %q have ended.", tenant.Name),
 		Subject: "all sessions",
 		Run: func() (string, error) {
 			receipt, err := r.Receipt(tenant.Sessions.LogoutAll(r.Context()))
@@ -193,6 +205,7 @@ func logoutAll(r page.Request) (page.Plan, error) {
 func endSession(r page.Request, tenant *node.Tenant, id string) (page.Plan, error) {
 	p := page.Plan{
 		Title: "End this session?", Text: "It ends on all nodes, and its attributes are lost.", Do: "End the session",
+		Done:    "The session has ended.",
 		Subject: "session " + id,
 		Run:     func() (string, error) { return r.Receipt(tenant.Sessions.Delete(r.Context(), id)) },
 	}
@@ -207,6 +220,7 @@ func endSession(r page.Request, tenant *node.Tenant, id string) (page.Plan, erro
 	case s.User() != "":
 		p.Title = fmt.Sprintf("End one session of %.64q?", s.User())
 		p.Text = "The user is logged out on this device. Changes that were not saved are lost."
+		p.Done = fmt.Sprintf("One session of %.64q has ended.", s.User())
 		p.Subject += fmt.Sprintf(" of %.256q", s.User())
 		p.Back = "/sessions?" + url.Values{"user": {s.User()}, "tenant": {r.TenantName()}}.Encode()
 	}

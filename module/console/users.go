@@ -1,16 +1,13 @@
 package console
 
 import (
-	"errors"
 	"net/url"
-	"strings"
 
 	"klatch/internal/admin"
 	"klatch/internal/admin/page"
 	"klatch/internal/node"
 	"klatch/internal/record/pager"
 	"klatch/proto"
-	"klatch/store"
 )
 
 // usersPage is the data of the Users page.
@@ -26,26 +23,16 @@ func listUsers(r page.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if r.Query.Has(noMatch) {
+		return usersPage{NoMatch: true}, nil
+	}
 	shown := usersPage{Cursor: r.Query.Get("cursor"), Prefix: r.Query.Get("prefix")}
 	shown.Page, err = admin.ListUsers(r.Context(), &tenant.Sessions, shown.Prefix, pager.Paging{Cursor: shown.Cursor})
 	return shown, err
 }
 
 // findUsers is like findSessions. An operator may paste a cookie into this form too.
-func findUsers(r page.Request) (any, error) {
-	tenant, err := r.Tenant()
-	if err != nil {
-		return nil, page.BadInput(err)
-	}
-	switch to, err := matchUsers(r, tenant, strings.TrimSpace(r.PostFormValue("prefix"))); {
-	case err != nil && !errors.Is(err, store.ErrInvalid):
-		return nil, errUnreadable
-	case to == "":
-		return usersPage{NoMatch: true}, nil
-	default:
-		return page.Redirect(to), nil
-	}
-}
+func findUsers(r page.Request) (string, error) { return find(r, "/users", "prefix", matchUsers) }
 
 // matchUsers returns the URL of the list of the users whose names start with text, or "" if there are none.
 func matchUsers(r page.Request, tenant *node.Tenant, text string) (string, error) {

@@ -91,8 +91,8 @@ func (o *operator) send(request string, status int, accept string) *httptest.Res
 	if r.Header.Set("Accept", accept); accept == "text/html" {
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	}
-	w := httptest.NewRecorder()
-	if o.servers[0].admin().ServeHTTP(w, r); w.Code != status {
+	w := browse(o.servers[0].admin(), r, status)
+	if w.Code != status {
 		o.t.Fatalf("%s = %d %s, want %d", request, w.Code, w.Body, status)
 	}
 	o.check(request, fmt.Sprint(w.Header(), w.Body))
@@ -177,7 +177,7 @@ func TestBrowsingDisclosesNoCookies(t *testing.T) {
 func browsePages(o *operator) {
 	const site = "http://shop.test"
 	o.visit(site + "/reset?t=" + cookie)
-	o.page("POST /cache/purge?what="+url.QueryEscape("/reset?t="+cookie), "Confirmed by n1, n2")
+	o.page("POST /cache/purge?what="+url.QueryEscape("/reset?t="+cookie), "the page /reset?t=…", "Confirmed by n1, n2")
 	o.expectAudit("console action", "/reset?t=…")
 	before := o.fetches.Load()
 	if o.visit(site + "/reset?t=" + cookie); o.fetches.Load() == before {

@@ -82,6 +82,7 @@ var consoleSamples = []routeSample{
 	{`POST /users/find prefix=bo`, 303, growth.Constant},
 	{`GET /cache/purge?what=</#>`, 200, growth.Constant},
 	{`POST /cache/purge?by=prefix&what=</#>`, 200, growth.Constant},
+	{`POST /cache/purge-all`, 200, growth.Linear},
 	{`GET /cache`, 200, growth.Constant},
 	{`GET /tenants`, 200, growth.Linear},                // reads the log of recently changed tenants
 	{`GET /tenants?tenant=default`, 200, growth.Linear}, // counts the sessions
@@ -119,8 +120,7 @@ func defaultSamples(t *testing.T) (samples []routeSample) {
 		handlers := slices.Collect(module.Each[console](servers.modules))[0].Handlers()
 		for _, pattern := range withoutSample(t, maps.Keys(handlers), consoleSamples) {
 			sample := routeSample{request: pattern, records: growth.Constant}
-			w := httptest.NewRecorder()
-			servers.admin().ServeHTTP(w, sample.expand(t.Context(), "", 1))
+			w := browse(servers.admin(), sample.expand(t.Context(), "", 1), 0)
 			if w.Code >= http.StatusInternalServerError {
 				t.Errorf("%s = %d %s, want no server error", pattern, w.Code, w.Body)
 			}
@@ -166,9 +166,8 @@ func (s routeSample) prepare(t *testing.T, records, size int) func() {
 	servers, node := openNode(t, growth.StoreURL)
 	ctx, public, admin := t.Context(), servers.api().Public(nil), servers.admin()
 	send := func(to http.Handler, s routeSample, id string, n int) {
-		w := httptest.NewRecorder()
 		// A repeated group may exceed a limit, which must be cheap too.
-		if to.ServeHTTP(w, s.expand(ctx, id, n)); w.Code != s.status && n == 1 {
+		if w := browse(to, s.expand(ctx, id, n), s.status); w.Code != s.status && n == 1 {
 			t.Errorf("%.80s = %d %.2000s, want %d", s.request, w.Code, w.Body, s.status)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"maps"
 	"net/http"
+	"net/http/httptest"
 	"testing"
 
 	"klatch"
@@ -78,6 +79,19 @@ func (s *servers) admin() http.Handler {
 		handler = m.Handler("admin", handler)
 	}
 	return s.host.Tenants.Traffic().Handler("admin", inbound.Check(handler))
+}
+
+// browse serves a request. Like a browser it follows redirects, unless the caller expects one as the status want.
+func browse(handler http.Handler, r *http.Request, want int) *httptest.ResponseRecorder {
+	w := httptest.NewRecorder()
+	handler.ServeHTTP(w, r)
+	if w.Code != http.StatusSeeOther || w.Code == want {
+		return w
+	}
+	next := httptest.NewRequestWithContext(r.Context(), "GET", "http://localhost"+w.Header().Get("Location"), nil)
+	next.Header = r.Header
+	next.RemoteAddr = r.RemoteAddr
+	return browse(handler, next, want)
 }
 
 // open starts a node with the servers, and closes it when the test ends.

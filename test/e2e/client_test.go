@@ -98,6 +98,7 @@ func requestWith(ctx context.Context, client *http.Client, method, url, body str
 		name, value, _ := strings.Cut(h, ": ")
 		r.Header.Set(name, value)
 	}
+	r.Host = r.Header.Get("Host") // if empty, that of the URL
 	response, err := client.Do(r)
 	if err != nil {
 		return a, err

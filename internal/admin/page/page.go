@@ -24,11 +24,8 @@ type Set struct {
 	Actions   []Action
 }
 
-// Loader returns a template's data, or a [Redirect]. Errors are shown to the visitor; see [BadInput].
+// Loader returns a template's data. Errors are shown to the visitor; see [BadInput].
 type Loader func(Request) (any, error)
-
-// Redirect is the result of a [Loader] that sends the browser to another URL of the console.
-type Redirect string
 
 // HostFunc returns the host that a query is about, or "". That host's tenant replaces the one that the visitor chose.
 type HostFunc func(query url.Values) string
@@ -40,15 +37,16 @@ type Page struct {
 	Need  admin.Permission
 
 	Live bool // an open page is updated, for which Load runs four times a second; only for cluster-wide pages
-	Form bool // also accepts POST, for input that must stay out of URLs
+	Form bool // has a button that posts to the page itself; see Request.Posted
 	Data bool // shows a tenant's data; the navigation keeps the tenant between these pages
 
 	// InUse, if set, reports whether the page's feature is in use. Otherwise the page has no tab.
 	InUse func() bool
 
 	Load Loader
-	// Find, if set, handles a form that is posted to Path + "/find", because its input may be secret.
-	Find Loader
+	// Find, if set, handles a form that is posted to Path + "/find", because its input may be secret. It returns the
+	// URL of the page to show.
+	Find func(Request) (string, error)
 }
 
 // Action is an operation that a visitor can perform. GET on its path shows a confirmation prompt, and POST executes it.
@@ -61,18 +59,22 @@ type Action struct {
 	Prepare func(Request) (Plan, error)
 }
 
-// PurgePath is the path of the action that purges HTTP responses. The Cache page offers it if a module provides it.
-const PurgePath = "/cache/purge"
+// The paths of the actions that purge HTTP responses. The Cache page offers them if a module provides them.
+const (
+	PurgePath    = "/cache/purge"
+	PurgeAllPath = "/cache/purge-all" // those of all tenants
+)
 
 // Plan is a validated action with its confirmation prompt.
 type Plan struct {
 	Title string // for example, "Drain n2?"
 	Text  string // what will happen
 	Do    string // button label
+	Done  string // what has happened, and for which tenant
 	// Subject, if set, replaces the query in the audit log, because that is opaque or may contain a secret.
 	Subject string
 	Back    string // if set, replaces the URL of the action's page
-	// Run executes the action and returns an optional message for the visitor.
+	// Run executes the action and returns a note to show after Done. Without one, the visitor goes straight back.
 	Run func() (note string, err error)
 }
 
@@ -85,6 +87,8 @@ type Request struct {
 	// Selected names the tenant on which the caller has the permission. It is empty if the caller has it on all
 	// tenants and has chosen none.
 	Selected string
+	// Posted is set for the one view that follows a click on the button of a [Page] with Form, but not for a reload.
+	Posted bool
 }
 
 // TenantName returns the name of the tenant whose data the page shows.

@@ -26,25 +26,44 @@ function children(old, now) {
   before.slice(after.length).forEach(child => child.remove())
 }
 
-// again reloads the page once a node responds: the login has expired, or the node has restarted.
+// silence is how long a live page waits for an event, in milliseconds. The node sends one every second.
+const silence = 5000
+
+// again reloads the page once a node responds. Behind a load balancer, that may be another node.
 async function again() {
-  const response = await fetch(location.href, { method: 'HEAD' }).catch(() => null)
+  const response = await fetch(location.href, { method: 'HEAD', signal: AbortSignal.timeout(silence) }).catch(() => null)
   if (response && response.status < 500) location.reload() // 5xx comes from a load balancer with no backends
   else setTimeout(again, 1000)
 }
 
-if ('live' in document.body.dataset) {
-  const lost = document.getElementById('lost')
+// follow keeps the page up to date, or says that it is not. The connection to a frozen node reports no error.
+function follow() {
   const events = new EventSource(location.href)
-  // Behind a load balancer the new connection may go to another node, and the stream does not update the node's name.
-  events.onopen = () => { if (!lost.hidden) location.reload() }
+  let timer
+  function lose() {
+    clearTimeout(timer)
+    events.close()
+    document.getElementById('lost').hidden = false
+    setTimeout(again, 1000)
+  }
+  function wait() {
+    clearTimeout(timer)
+    timer = setTimeout(lose, silence)
+  }
   events.onmessage = event => {
     const page = new DOMParser().parseFromString('<main>' + JSON.parse(event.data) + '</main>', 'text/html')
     children(document.getElementById('main'), page.querySelector('main'))
+    wait()
   }
-  events.onerror = () => {
-    lost.hidden = false
-    if (events.readyState === EventSource.CLOSED) again() // otherwise the browser reconnects automatically
-  }
+  events.addEventListener('heartbeat', wait)
+  events.onerror = lose
+  // A browser may end the stream when the visitor follows a link. The reload would then cancel that navigation.
+  addEventListener('beforeunload', () => { events.onerror = null })
   addEventListener('pagehide', () => events.close())
+  wait()
 }
+
+if ('live' in document.body.dataset) follow()
+
+// Going back may restore a page from the browser's memory, with old figures or with a session's revealed values.
+addEventListener('pageshow', event => { if (event.persisted) location.reload() })
