@@ -55,6 +55,7 @@ type adoptCall struct {
 type page struct {
 	Entries []movedEntry
 	More    bool
+	Joined  bool // the sender owns keys, even if gossip still shows it as joining
 }
 
 // transfer is a pull, at the old owner.
@@ -72,22 +73,28 @@ type transfer struct {
 // Join takes over this node's keys from the other nodes. Call it before the node becomes ready. If it fails, their
 // values are lost, as in a crash of their owner.
 func (s *Service) Join(ctx context.Context) error {
-	sources, canOwn := s.otherHolders()
-	if !canOwn || len(sources) == 0 {
-		return nil
-	}
 	ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
 	defer cancel()
-	err := s.pull(ctx, sources, pullCall{Owners: append(s.owners(), s.opts.Self.Node)})
-	// A node that joins at the same time may have asked this one for its keys before they arrived here.
-	others, _ := s.otherHolders()
-	for _, other := range others {
+	// Nodes that join at the same time can get each other's keys. So this node also asks those that have appeared during
+	// its pull, and those that have asked it too early must ask again.
+	var asked []proto.Sender
+	var errs []error
+	for {
+		sources, canOwn := s.otherHolders()
+		sources = slices.DeleteFunc(sources, func(source proto.Sender) bool { return slices.Contains(asked, source) })
+		if !canOwn || len(sources) == 0 {
+			break
+		}
+		errs = append(errs, s.pull(ctx, sources, pullCall{Owners: append(s.owners(), s.opts.Self.Node)}))
+		asked = append(asked, sources...)
+	}
+	for _, other := range asked {
 		if t := s.moves.transferTo(other); t != nil {
-			_, again := cluster.Call(ctx, s.opts.Peers, other.Node, adoptMethod, adoptCall{s.opts.Self, t.owners})
-			err = errors.Join(err, again)
+			_, err := cluster.Call(ctx, s.opts.Peers, other.Node, adoptMethod, adoptCall{s.opts.Self, t.owners})
+			errs = append(errs, err)
 		}
 	}
-	return err
+	return errors.Join(errs...)
 }
 
 // Leave hands this node's keys over to the other nodes. Call it before the node stops serving. If it fails, their
@@ -122,7 +129,7 @@ func (s *Service) Leave(ctx context.Context) error {
 		}
 		owners = willing
 	}
-	s.markLeft(s.opts.Self)
+	s.setOwning(s.opts.Self, false)
 	eachConcurrently(holders, func(holder proto.Sender) error {
 		_, err := cluster.Call(ctx, s.opts.Peers, holder.Node, leftMethod, s.opts.Self)
 		return err // that node keeps calling this one, which passes its calls on
@@ -155,7 +162,7 @@ func (s *Service) serveAdopt(ctx context.Context, c adoptCall) (struct{}, error)
 
 // serveLeft serves leftMethod.
 func (s *Service) serveLeft(_ context.Context, node proto.Sender) (struct{}, error) {
-	s.markLeft(node)
+	s.setOwning(node, false)
 	return struct{}{}, nil
 }
 
@@ -172,16 +179,20 @@ func (s *Service) pull(ctx context.Context, sources []proto.Sender, c pullCall) 
 	defer s.owner.expect(func(key string) bool {
 		return !c.FromLeaver || cluster.Owner(before, key) == sources[0].Node
 	})()
+	s.setOwning(s.opts.Self, true)
 	if c.FromLeaver {
 		s.moves.endTransfer(sources[0])
 	}
 	return errors.Join(eachConcurrently(sources, func(source proto.Sender) error {
 		for c := c; ; c.Page++ {
 			p, err := cluster.Call(ctx, s.opts.Peers, source.Node, pullMethod, c)
-			if err == nil {
-				err = s.owner.receive(ctx, p.Entries)
+			if err != nil {
+				return err
 			}
-			if err != nil || !p.More {
+			if p.Joined {
+				s.setOwning(source, true)
+			}
+			if err := s.owner.receive(ctx, p.Entries); err != nil || !p.More {
 				return err
 			}
 		}
@@ -199,6 +210,7 @@ func (s *Service) servePull(ctx context.Context, c pullCall) (page, error) {
 		if !c.FromLeaver { // the other node may not count this one yet
 			t.owners = append(t.owners, s.opts.Self.Node)
 		}
+		s.setOwning(c.To, true)
 		s.moves.begin(c.To, t)
 		t.keys = s.owner.keysToMove(func(key string) bool { return cluster.Owner(t.owners, key) == c.To.Node })
 	}
@@ -207,6 +219,7 @@ func (s *Service) servePull(ctx context.Context, c pullCall) (page, error) {
 	if c.Page == t.sent {
 		t.last.Entries, t.keys = s.owner.release(t.keys)
 		t.last.More = len(t.keys) > 0
+		t.last.Joined = s.moves.isOwning(s.opts.Self)
 		t.sent++
 	}
 	if c.Page != t.sent-1 {

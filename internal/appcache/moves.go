@@ -24,7 +24,8 @@ type moves struct {
 	mu        sync.Mutex                 // guards the fields below
 	period    *period                    // nil until the first call
 	transfers map[proto.Sender]*transfer // by the node that takes the keys
-	left      map[proto.Sender]bool      // the members that have handed over all of their keys
+	// owning is true for the members that have asked for their keys, and false for those that have handed them over.
+	owning map[proto.Sender]bool
 }
 
 // period is the time between the starts of two transfers. A transfer waits for the calls of the earlier periods, since
@@ -49,8 +50,8 @@ func (s *Service) owners() (names []string) {
 	s.moves.mu.Lock()
 	defer s.moves.mu.Unlock()
 	for _, m := range members {
-		joined := m.Meta.State != proto.Joining || s.moves.transfers[senderOf(m)] != nil
-		if canOwn(m) && joined && !s.moves.left[senderOf(m)] {
+		owns, known := s.moves.owning[senderOf(m)]
+		if canOwn(m) && (owns || (!known && m.Meta.State != proto.Joining)) {
 			names = append(names, m.Name)
 		}
 	}
@@ -132,16 +133,23 @@ func (m *moves) endTransfer(node proto.Sender) {
 	delete(m.transfers, node)
 }
 
-// markLeft records that a member has handed over all of its keys, and forgets the former members.
-func (s *Service) markLeft(node proto.Sender) {
-	left := map[proto.Sender]bool{node: true}
+// setOwning records that a member has joined the owners, or has left them for good. It forgets the former members.
+func (s *Service) setOwning(node proto.Sender, owns bool) {
+	owning := map[proto.Sender]bool{node: owns}
 	members := s.members()
 	s.moves.mu.Lock()
 	defer s.moves.mu.Unlock()
 	for _, m := range members {
-		if s.moves.left[senderOf(m)] {
-			left[senderOf(m)] = true
+		if owned, known := s.moves.owning[senderOf(m)]; known && (senderOf(m) != node || !owned) {
+			owning[senderOf(m)] = owned
 		}
 	}
-	s.moves.left = left
+	s.moves.owning = owning
+}
+
+// isOwning reports whether setOwning has been called for a member that has not left.
+func (m *moves) isOwning(node proto.Sender) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.owning[node]
 }

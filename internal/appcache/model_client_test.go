@@ -1,0 +1,277 @@
+package appcache
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+)
+
+// process is an application's process, which follows the client specification and serves one request at a time.
+type process struct {
+	*history
+	name   string
+	random *rand.Rand
+
+	position    Position
+	generations map[string]uint64
+	unstored    []string
+	kept        map[string]keptValue
+	lastRead    map[string]string // by key
+	values      int               // how many it has made
+
+	began time.Time // of the current request
+	since uint64
+}
+
+type keptValue struct {
+	text  string
+	epoch uint64
+}
+
+// attempt calls a random node, and gives up after five seconds. The node may still run the call after that.
+func attempt[T any](p *process, f func(context.Context, *Service) (T, error)) (result T, err error) {
+	var zero T
+	nodes := p.cluster.serving()
+	node, done := nodes[p.random.IntN(len(nodes))], make(chan struct{})
+	var reply T
+	var failure error
+	p.attempts.Go(func() {
+		defer close(done)
+		p.cluster.travel()
+		node.awaitResume()
+		reply, failure = f(p.t.Context(), node.Service)
+		node.awaitResume()
+		if !slices.Contains(p.cluster.running(), node) {
+			reply, failure = zero, errors.New("the node has stopped")
+		}
+	})
+	select {
+	case <-done:
+		return reply, failure
+	case <-time.After(5 * time.Second):
+		return zero, context.DeadlineExceeded
+	}
+}
+
+func (p *process) check() bool {
+	req := CheckRequest{Position: p.position, Application: products.Application}
+	reply, err := attempt(p, func(ctx context.Context, s *Service) (CheckReply, error) { return s.Check(ctx, tenant, req) })
+	if err != nil {
+		return false
+	}
+	if reply.Reset || reply.Everything {
+		p.generations[products.Scope()] = reply.Epoch
+	}
+	for scope, generation := range reply.Purged {
+		p.generations[scope] = max(p.generations[scope], generation)
+	}
+	p.position, p.unstored = reply.Position, reply.Unstored
+	return true
+}
+
+func (p *process) header() Header { return Header{products, p.position, new(p.since)} }
+
+func (p *process) isValid(key string, epoch uint64) bool {
+	return !slices.ContainsFunc([]string{products.Scope(), key, tagOf(key)}, func(scope string) bool {
+		return p.generations[scope] > epoch || slices.Contains(p.unstored, scope)
+	})
+}
+
+func tagOf(key string) string { return products.TagScope(key) }
+
+// newValue returns a unique value. That of a counter leaves room for its increments.
+func (p *process) newValue(key string) string {
+	p.values++
+	if p.isCounter(key) {
+		return strconv.FormatInt(p.counters.Add(1)*counterStep, 10)
+	}
+	return fmt.Sprint(p.name, "-", p.values)
+}
+
+// get reads a key. After a miss, keepable says whether the result of a load may be kept.
+func (p *process) get(key string, lease bool) (hit, keepable bool) {
+	read := event{op: "get", key: key, began: p.began, start: time.Now()}
+	if kept, ok := p.kept[key]; ok && p.isValid(key, kept.epoch) {
+		read.status, read.value = "local", kept.text
+		p.record(read)
+		return true, false
+	}
+	req := GetRequest{Header: p.header(), Keys: []string{key}, Version: 2}
+	if !lease {
+		req.Since = nil
+	}
+	items, err := attempt(p, func(ctx context.Context, s *Service) ([]Item, error) { return s.Get(ctx, tenant, req) })
+	if err != nil {
+		return false, false
+	}
+	item := items[0]
+	read.status = Missing
+	if item.Status == Hit {
+		read.status, read.value = "hit", textOf(item)
+		p.lastRead[key] = read.value
+		if !item.Private {
+			p.kept[key] = keptValue{read.value, item.Epoch}
+		}
+	}
+	p.record(read)
+	return item.Status == Hit, !item.Private
+}
+
+// load reads a key with a load function.
+func (p *process) load(key string) {
+	hit, keepable := p.get(key, p.random.IntN(2) == 0)
+	if hit {
+		return
+	}
+	load := event{op: "load", key: key, value: p.newValue(key), status: Stored, began: p.began, start: time.Now()}
+	p.record(load)
+	p.work()
+	if keepable {
+		p.kept[key] = keptValue{load.value, p.since}
+	}
+	req := FillRequest{p.header(), []Fill{itemOf(key, load.value, tagOf(key))}}
+	_, _ = attempt(p, func(ctx context.Context, s *Service) (any, error) { return nil, s.Fill(ctx, tenant, req) })
+}
+
+// work takes the time of a load, which is mostly short.
+func (p *process) work() {
+	time.Sleep(time.Duration(p.random.IntN(20)*p.random.IntN(20)) * time.Millisecond)
+}
+
+// write runs a write. loaded is when its value was read from the database, or zero.
+func (p *process) write(op Op, key, value string, loaded time.Time) {
+	w := event{op: op, key: key, value: value, began: p.began, loaded: loaded, start: time.Now()}
+	delete(p.kept, key)
+	req := putOf(p.header(), op, itemOf(key, value, tagOf(key)))
+	for range 5 {
+		sent := req
+		put := func(ctx context.Context, s *Service) (PutReply, error) { return s.Put(ctx, tenant, sent) }
+		abandoned := p.random.IntN(10) == 0
+		if abandoned {
+			p.abandon(put)
+		}
+		reply, err := attempt(p, put)
+		if abandoned && p.hasFaults {
+			w.repeated = true // the two attempts can meet different owners
+		}
+		if err != nil {
+			w.repeated = true
+			if reply, err = attempt(p, put); err != nil {
+				break
+			}
+		}
+		if result := reply.Items[0]; result.Status != Stale {
+			w.status = result.Status
+			if result.Integer != nil {
+				w.value = strconv.FormatInt(*result.Integer, 10)
+			}
+			break
+		}
+		if !p.check() {
+			break
+		}
+		req.Position = p.position
+	}
+	p.record(w)
+}
+
+// abandon leaves an attempt in the socket of a node, which runs it much later.
+func (p *process) abandon(put func(context.Context, *Service) (PutReply, error)) {
+	delay := time.Duration(p.random.IntN(300)*p.random.IntN(200)) * time.Millisecond
+	choice := p.random.Int()
+	p.attempts.Go(func() {
+		time.Sleep(delay)
+		nodes := p.cluster.serving()
+		node := nodes[choice%len(nodes)]
+		node.awaitResume()
+		_, _ = put(p.t.Context(), node.Service)
+	})
+}
+
+func (p *process) invalidate(keys []string, scopes ...string) {
+	start := time.Now()
+	_, err := attempt(p, func(ctx context.Context, s *Service) (any, error) {
+		return nil, s.Invalidate(ctx, tenant, scopes)
+	})
+	for _, key := range keys {
+		e := event{op: "invalidate", key: key, start: start}
+		if err == nil {
+			e.status = Deleted
+		}
+		p.record(e)
+	}
+}
+
+// request makes a check, and then one random use of the cache.
+func (p *process) request() {
+	p.began = time.Now()
+	if !p.check() {
+		return
+	}
+	p.since = p.position.Epoch
+	key := p.keys[p.random.IntN(len(p.keys))]
+	switch n := p.random.IntN(100); {
+	case n < p.readPercent/2:
+		p.get(key, false)
+	case n < p.readPercent:
+		p.load(key)
+	case p.random.IntN(100) < p.removePercent:
+		p.remove(key)
+	case p.isCounter(key) && p.random.IntN(5) > 0:
+		p.write(Incr, key, "1", time.Time{})
+	default:
+		p.store(key)
+	}
+}
+
+func (p *process) store(key string) {
+	switch n := p.random.IntN(10); {
+	case n < 2 && p.lastRead[key] != "" && !p.isCounter(key):
+		p.write(Set, key, p.lastRead[key], time.Time{})
+	case n < 5:
+		p.write(Set, key, p.newValue(key), time.Time{})
+	case n < 6:
+		p.write(Add, key, p.newValue(key), time.Time{})
+	case n < 7:
+		p.write(Touch, key, "", time.Time{})
+	case n < 8:
+		loaded := time.Now()
+		p.work()
+		p.write(Put, key, p.newValue(key), loaded)
+	default:
+		if hit, _ := p.get(key, false); !hit {
+			loaded := time.Now()
+			p.work()
+			p.write(afterMiss, key, p.newValue(key), loaded)
+		}
+	}
+}
+
+func (p *process) remove(key string) {
+	switch p.random.IntN(8) {
+	case 0:
+		p.invalidate(p.keys, products.Scope())
+	case 1, 2:
+		p.invalidate([]string{key}, key)
+	case 3, 4:
+		p.invalidate([]string{key}, tagOf(key))
+	case 5:
+		p.write(DeleteLoaded, key, "", time.Time{})
+	default:
+		p.write(Delete, key, "", time.Time{})
+	}
+}
+
+// run serves requests until a deadline.
+func (p *process) run(until time.Time, done *sync.WaitGroup) {
+	defer done.Done()
+	for time.Now().Before(until) {
+		p.request()
+		time.Sleep(time.Duration(p.random.IntN(100_000)) * time.Microsecond)
+	}
+}

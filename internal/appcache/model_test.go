@@ -1,0 +1,175 @@
+package appcache
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"klatch/proto"
+)
+
+var (
+	historySeed = flag.Uint64("history.seed", 0, "the first seed of the generated histories")
+	historyRuns = flag.Uint64("history.runs", 4, "how many histories of each kind run")
+)
+
+// history is a run of random requests on a few keys, half of which are counters.
+type history struct {
+	t         *testing.T
+	cluster   *testCluster
+	keys      []string
+	counters  atomic.Int64
+	attempts  sync.WaitGroup
+	hasFaults bool
+	// A history with few reads keeps its values private, and one with few removals keeps its claims.
+	readPercent, removePercent int
+
+	mu     sync.Mutex
+	events map[string]register
+}
+
+func (h *history) isCounter(key string) bool { return slices.Index(h.keys, key)%2 == 1 }
+
+func (h *history) record(e event) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	e.end = time.Now()
+	h.events[e.key] = append(h.events[e.key], e)
+}
+
+// serving returns the nodes that clients call.
+func (c *testCluster) serving() []*testNode {
+	nodes := c.running()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.DeleteFunc(nodes, func(n *testNode) bool { return n.states[len(n.states)-1].state != proto.Ready })
+}
+
+func between(random *rand.Rand, least, most time.Duration) time.Duration {
+	return least + time.Duration(random.Int64N(int64(most-least)))
+}
+
+func changeOwners(c *testCluster, random *rand.Rand) {
+	if nodes := c.running(); len(nodes) > 2+random.IntN(2) {
+		nodes[random.IntN(len(nodes))].leave()
+	} else {
+		c.join(between(random, 0, time.Second))
+	}
+}
+
+func injectFault(c *testCluster, random *rand.Rand) {
+	nodes := c.running()
+	victim := nodes[random.IntN(len(nodes))]
+	switch random.IntN(6) {
+	case 0:
+		changeOwners(c, random)
+	case 1:
+		victim.stop()
+		time.Sleep(between(random, 0, time.Second))
+		c.join(0)
+	default:
+		heal := c.isolate(victim, random.IntN(2) == 0, between(random, 0, 3*time.Second))
+		defer heal()
+		var flood sync.WaitGroup
+		defer flood.Wait()
+		if random.IntN(2) == 0 { // a compaction hides the claims
+			flood.Go(func() { c.flood(nodes[random.IntN(len(nodes))]) })
+		}
+		time.Sleep(between(random, time.Second, 6*time.Second))
+	}
+}
+
+// flood purges more scopes than the nodes remember. It does not wait for them.
+func (c *testCluster) flood(n *testNode) {
+	if fault := c.isolation(); fault.paused && fault.node == n {
+		return
+	}
+	for range 6 {
+		var scopes []string
+		for range 30 {
+			scopes = append(scopes, keyScope(rand.Int()))
+		}
+		_, _ = n.opts.Purges.Purge(c.t.Context(), Space(tenant), scopes...)
+	}
+}
+
+type historyKind struct {
+	name           string
+	maxGenerations int
+	disturb        func(*testCluster, *rand.Rand) // is called now and then
+	checks         []check
+}
+
+type check struct {
+	violation string
+	find      func(register) int
+}
+
+// runHistory runs eight processes for half a minute.
+func runHistory(t *testing.T, seed uint64, kind historyKind) *history {
+	random := rand.New(rand.NewPCG(seed, 0))
+	c := &testCluster{t: t, maxBytes: 64 << 20, maxGenerations: kind.maxGenerations}
+	c.delay = func() time.Duration { return time.Microsecond + rand.N(2*time.Millisecond) }
+	h := &history{
+		t: t, cluster: c.start(3), events: map[string]register{}, hasFaults: kind.name == "faults",
+		readPercent: 20 + random.IntN(70), removePercent: 1 + random.IntN(6)*random.IntN(6),
+	}
+	for i := range 6 {
+		h.keys = append(h.keys, keyScope(fmt.Sprint(seed, i)))
+	}
+	until := time.Now().Add(30 * time.Second)
+	var processes sync.WaitGroup
+	for i := range uint64(8) {
+		p := &process{
+			history: h, name: fmt.Sprint("p", i), random: rand.New(rand.NewPCG(seed, i+1)),
+			generations: map[string]uint64{}, kept: map[string]keptValue{}, lastRead: map[string]string{},
+		}
+		processes.Add(1)
+		go p.run(until, &processes)
+	}
+	for time.Now().Before(until) {
+		time.Sleep(between(random, 0, 3*time.Second))
+		kind.disturb(c, random)
+	}
+	processes.Wait()
+	h.attempts.Wait()
+	return h
+}
+
+// Each key must act like a register. The seed decides the requests and the faults, but not their exact timing. The
+// patches in testdata/faults each remove one rule, and must fail this test.
+func TestHistoriesMatchRegister(t *testing.T) {
+	old := check{"an old value", register.findOldValue}
+	vanished := check{"a failure, or a vanished value", register.findVanishedValue}
+	dropped := check{"a needless drop", register.findNeedlessDrop}
+	for _, kind := range []historyKind{
+		{"calm", 4096, func(*testCluster, *rand.Rand) {}, []check{old, vanished, dropped}},
+		{"moves", 32, changeOwners, []check{old, vanished}},
+		{"faults", 32, injectFault, []check{old}},
+	} {
+		for seed := *historySeed; seed < *historySeed+*historyRuns && !t.Failed(); seed++ {
+			t.Run(fmt.Sprint(kind.name, "/seed", seed), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					h, hits := runHistory(t, seed, kind), 0
+					for _, events := range h.events {
+						for _, c := range kind.checks {
+							if i := c.find(events); i >= 0 {
+								t.Fatalf("%s: %v, in\n%s", c.violation, events[i], events.around(i))
+							}
+						}
+						hits += len(slices.DeleteFunc(events, func(e event) bool { return e.op != "get" || e.value == "" }))
+					}
+					if hits < 20 {
+						t.Errorf("%d hits, want a history that reads values", hits)
+					}
+				})
+			})
+		}
+	}
+}
