@@ -16,6 +16,7 @@ type process struct {
 	*history
 	name   string
 	random *rand.Rand
+	node   *testNode // the last one that it has called
 
 	position    Position
 	generations map[string]uint64
@@ -33,11 +34,14 @@ type keptValue struct {
 	epoch uint64
 }
 
-// attempt calls a random node, and gives up after five seconds. The node may still run the call after that.
+// attempt calls a node, and gives up after five seconds. The node may still run the call after that.
 func attempt[T any](p *process, f func(context.Context, *Service) (T, error)) (result T, err error) {
 	var zero T
 	nodes := p.cluster.serving()
-	node, done := nodes[p.random.IntN(len(nodes))], make(chan struct{})
+	if !p.sticky || !slices.Contains(nodes, p.node) {
+		p.node = nodes[p.random.IntN(len(nodes))]
+	}
+	node, done := p.node, make(chan struct{})
 	var reply T
 	var failure error
 	p.attempts.Go(func() {
@@ -54,6 +58,7 @@ func attempt[T any](p *process, f func(context.Context, *Service) (T, error)) (r
 	case <-done:
 		return reply, failure
 	case <-time.After(5 * time.Second):
+		p.node = nil
 		return zero, context.DeadlineExceeded
 	}
 }
@@ -182,7 +187,7 @@ func (p *process) write(op Op, key, value string, loaded time.Time) {
 
 // abandon leaves an attempt in the socket of a node, which runs it much later.
 func (p *process) abandon(put func(context.Context, *Service) (PutReply, error)) {
-	delay := time.Duration(p.random.IntN(300)*p.random.IntN(200)) * time.Millisecond
+	delay := time.Duration(p.random.IntN(250)*p.random.IntN(200)) * time.Millisecond
 	choice := p.random.Int()
 	p.attempts.Go(func() {
 		time.Sleep(delay)
@@ -272,6 +277,6 @@ func (p *process) run(until time.Time, done *sync.WaitGroup) {
 	defer done.Done()
 	for time.Now().Before(until) {
 		p.request()
-		time.Sleep(time.Duration(p.random.IntN(100_000)) * time.Microsecond)
+		time.Sleep(time.Duration(p.random.IntN(150_000)) * time.Microsecond)
 	}
 }

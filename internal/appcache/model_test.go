@@ -29,6 +29,8 @@ type history struct {
 	hasFaults bool
 	// A history with few reads keeps its values private, and one with few removals keeps its claims.
 	readPercent, removePercent int
+	// With sticky processes, a partitioned node does not learn of the other side's purges from their epochs.
+	sticky bool
 
 	mu     sync.Mutex
 	events map[string]register
@@ -74,23 +76,21 @@ func injectFault(c *testCluster, random *rand.Rand) {
 		time.Sleep(between(random, 0, time.Second))
 		c.join(0)
 	default:
-		heal := c.isolate(victim, random.IntN(2) == 0, between(random, 0, 3*time.Second))
-		defer heal()
-		var flood sync.WaitGroup
-		defer flood.Wait()
-		if random.IntN(2) == 0 { // a compaction hides the claims
-			flood.Go(func() { c.flood(nodes[random.IntN(len(nodes))]) })
+		if random.IntN(2) == 0 {
+			c.flood(victim, 2)
+		}
+		defer c.isolate(victim, random.IntN(3) == 0, between(random, 0, 2*time.Second))()
+		if other := nodes[random.IntN(len(nodes))]; other != victim {
+			c.flood(other, 6)
 		}
 		time.Sleep(between(random, time.Second, 6*time.Second))
 	}
 }
 
-// flood purges more scopes than the nodes remember. It does not wait for them.
-func (c *testCluster) flood(n *testNode) {
-	if fault := c.isolation(); fault.paused && fault.node == n {
-		return
-	}
-	for range 6 {
+// flood makes a node purge other scopes, so that a compaction hides the claims. Two rounds are more than the store
+// remembers, and six more than a node does.
+func (c *testCluster) flood(n *testNode, rounds int) {
+	for range rounds {
 		var scopes []string
 		for range 30 {
 			scopes = append(scopes, keyScope(rand.Int()))
@@ -111,19 +111,19 @@ type check struct {
 	find      func(register) int
 }
 
-// runHistory runs eight processes for half a minute.
+// runHistory runs eight processes for 45 seconds, which outlasts resultLifetime.
 func runHistory(t *testing.T, seed uint64, kind historyKind) *history {
 	random := rand.New(rand.NewPCG(seed, 0))
 	c := &testCluster{t: t, maxBytes: 64 << 20, maxGenerations: kind.maxGenerations}
 	c.delay = func() time.Duration { return time.Microsecond + rand.N(2*time.Millisecond) }
 	h := &history{
 		t: t, cluster: c.start(3), events: map[string]register{}, hasFaults: kind.name == "faults",
-		readPercent: 20 + random.IntN(70), removePercent: 1 + random.IntN(6)*random.IntN(6),
+		readPercent: 20 + random.IntN(70), removePercent: random.IntN(6) * random.IntN(6), sticky: seed%2 == 1,
 	}
 	for i := range 6 {
 		h.keys = append(h.keys, keyScope(fmt.Sprint(seed, i)))
 	}
-	until := time.Now().Add(30 * time.Second)
+	until := time.Now().Add(45 * time.Second)
 	var processes sync.WaitGroup
 	for i := range uint64(8) {
 		p := &process{
