@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
-	"sync"
 	"time"
 )
 
@@ -212,13 +211,8 @@ func (p *process) invalidate(keys []string, scopes ...string) {
 	}
 }
 
-// request makes a check, and then one random use of the cache.
-func (p *process) request() {
-	p.began = time.Now()
-	if !p.check() {
-		return
-	}
-	p.since = p.position.Epoch
+// useRandomly makes one random use of the cache.
+func (p *process) useRandomly() {
 	key := p.keys[p.random.IntN(len(p.keys))]
 	switch n := p.random.IntN(100); {
 	case n < p.readPercent/2:
@@ -231,6 +225,17 @@ func (p *process) request() {
 		p.write(Incr, key, "1", time.Time{})
 	default:
 		p.store(key)
+	}
+}
+
+// useHotKey lets one process write a key so often that its owner needs no purge. The others load it.
+func (p *process) useHotKey() {
+	if p.name == "p0" {
+		p.node = p.cluster.ownerOf(p.keys[0])
+		p.write(Set, p.keys[0], p.newValue(p.keys[0]), time.Time{})
+	} else {
+		p.load(p.keys[0])
+		time.Sleep(between(p.random, 0, time.Second))
 	}
 }
 
@@ -273,10 +278,13 @@ func (p *process) remove(key string) {
 }
 
 // run serves requests until a deadline.
-func (p *process) run(until time.Time, done *sync.WaitGroup) {
-	defer done.Done()
+func (p *process) run(until time.Time, use func(*process)) {
 	for time.Now().Before(until) {
-		p.request()
+		p.began = time.Now()
+		if p.check() {
+			p.since = p.position.Epoch
+			use(p)
+		}
 		time.Sleep(time.Duration(p.random.IntN(150_000)) * time.Microsecond)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/cluster"
 	"klatch/proto"
 )
 
@@ -57,7 +58,13 @@ func between(random *rand.Rand, least, most time.Duration) time.Duration {
 	return least + time.Duration(random.Int64N(int64(most-least)))
 }
 
-func changeOwners(c *testCluster, random *rand.Rand) {
+func (c *testCluster) ownerOf(key string) *testNode {
+	names := []string{"0", "1", "2"}
+	return c.nodes[slices.Index(names, cluster.Owner(names, key))]
+}
+
+func changeOwners(h *history, random *rand.Rand) {
+	c := h.cluster
 	if nodes := c.running(); len(nodes) > 2+random.IntN(2) {
 		nodes[random.IntN(len(nodes))].leave()
 	} else {
@@ -65,34 +72,46 @@ func changeOwners(c *testCluster, random *rand.Rand) {
 	}
 }
 
-func injectFault(c *testCluster, random *rand.Rand) {
+func injectFault(h *history, random *rand.Rand) {
+	c := h.cluster
 	nodes := c.running()
 	victim := nodes[random.IntN(len(nodes))]
 	switch random.IntN(6) {
 	case 0:
-		changeOwners(c, random)
+		changeOwners(h, random)
 	case 1:
 		victim.stop()
 		time.Sleep(between(random, 0, time.Second))
 		c.join(0)
 	default:
-		if random.IntN(2) == 0 {
-			c.flood(victim, 2)
-		}
-		defer c.isolate(victim, random.IntN(3) == 0, between(random, 0, 2*time.Second))()
-		if other := nodes[random.IntN(len(nodes))]; other != victim {
-			c.flood(other, 6)
-		}
+		defer c.isolate(victim, random.IntN(2) == 0, between(random, 0, 2*time.Second))()
 		time.Sleep(between(random, time.Second, 6*time.Second))
 	}
 }
 
-// flood makes a node purge other scopes, so that a compaction hides the claims. Two rounds are more than the store
-// remembers, and six more than a node does.
-func (c *testCluster) flood(n *testNode, rounds int) {
-	for range rounds {
+// isolateOwner partitions the owner of the hot key. A compaction may hide its claim, before or meanwhile.
+func isolateOwner(h *history, random *rand.Rand) {
+	c, owner := h.cluster, h.cluster.ownerOf(h.keys[0])
+	others := slices.DeleteFunc(c.running(), func(n *testNode) bool { return n == owner })
+	floodsBefore := random.IntN(2) == 0
+	if floodsBefore {
+		c.flood(owner)
+		for _, n := range others {
+			_ = n.Invalidate(h.t.Context(), tenant, []string{teaTag})
+		}
+	}
+	defer c.isolate(owner, false, between(random, 0, time.Second))()
+	if !floodsBefore && random.IntN(2) == 0 {
+		c.flood(others[0])
+	}
+	time.Sleep(between(random, time.Second, 5*time.Second))
+}
+
+// flood makes a node purge more scopes than the nodes remember.
+func (c *testCluster) flood(n *testNode) {
+	for range 20 {
 		var scopes []string
-		for range 30 {
+		for range 10 {
 			scopes = append(scopes, keyScope(rand.Int()))
 		}
 		_, _ = n.opts.Purges.Purge(c.t.Context(), Space(tenant), scopes...)
@@ -102,7 +121,8 @@ func (c *testCluster) flood(n *testNode, rounds int) {
 type historyKind struct {
 	name           string
 	maxGenerations int
-	disturb        func(*testCluster, *rand.Rand) // is called now and then
+	use            func(*process)
+	disturb        func(*history, *rand.Rand) // is called now and then
 	checks         []check
 }
 
@@ -117,7 +137,7 @@ func runHistory(t *testing.T, seed uint64, kind historyKind) *history {
 	c := &testCluster{t: t, maxBytes: 64 << 20, maxGenerations: kind.maxGenerations}
 	c.delay = func() time.Duration { return time.Microsecond + rand.N(2*time.Millisecond) }
 	h := &history{
-		t: t, cluster: c.start(3), events: map[string]register{}, hasFaults: kind.name == "faults",
+		t: t, cluster: c.start(3), events: map[string]register{}, hasFaults: len(kind.checks) == 1,
 		readPercent: 20 + random.IntN(70), removePercent: random.IntN(6) * random.IntN(6), sticky: seed%2 == 1,
 	}
 	for i := range 6 {
@@ -130,12 +150,11 @@ func runHistory(t *testing.T, seed uint64, kind historyKind) *history {
 			history: h, name: fmt.Sprint("p", i), random: rand.New(rand.NewPCG(seed, i+1)),
 			generations: map[string]uint64{}, kept: map[string]keptValue{}, lastRead: map[string]string{},
 		}
-		processes.Add(1)
-		go p.run(until, &processes)
+		processes.Go(func() { p.run(until, kind.use) })
 	}
 	for time.Now().Before(until) {
 		time.Sleep(between(random, 0, 3*time.Second))
-		kind.disturb(c, random)
+		kind.disturb(h, random)
 	}
 	processes.Wait()
 	h.attempts.Wait()
@@ -149,9 +168,10 @@ func TestHistoriesMatchRegister(t *testing.T) {
 	vanished := check{"a failure, or a vanished value", register.findVanishedValue}
 	dropped := check{"a needless drop", register.findNeedlessDrop}
 	for _, kind := range []historyKind{
-		{"calm", 4096, func(*testCluster, *rand.Rand) {}, []check{old, vanished, dropped}},
-		{"moves", 32, changeOwners, []check{old, vanished}},
-		{"faults", 32, injectFault, []check{old}},
+		{"calm", 4096, (*process).useRandomly, func(*history, *rand.Rand) {}, []check{old, vanished, dropped}},
+		{"moves", 32, (*process).useRandomly, changeOwners, []check{old, vanished}},
+		{"faults", 32, (*process).useRandomly, injectFault, []check{old}},
+		{"claims", 32, (*process).useHotKey, isolateOwner, []check{old}},
 	} {
 		for seed := *historySeed; seed < *historySeed+*historyRuns && !t.Failed(); seed++ {
 			t.Run(fmt.Sprint(kind.name, "/seed", seed), func(t *testing.T) {
