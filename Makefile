@@ -100,7 +100,7 @@ bin/golangci-lint:
 lint: vet $(LINTER) ## run gofmt, go vet and golangci-lint
 	GOLANGCI_LINT_CACHE=$(CURDIR)/bin/lint-cache $(GOENV) $(WORKSPACE) $(LINTER) run $(MODULES:=...)
 	$(WORKSPACE) $(GO) test -tags lint -count=1 -run TestOtherBuildsTypeCheck ./test/module
-	@for fault in {internal/node,test/lifecycle,test/applications}/testdata/faults/*.patch; do git apply --check "$$fault" || \
+	@for fault in {internal/appcache,internal/node,test/lifecycle,test/applications}/testdata/faults/*.patch; do git apply --check "$$fault" || \
 		{ echo "$$fault no longer applies: inject the same bug into the new code, and save it with git diff"; exit 1; }; done
 
 .PHONY: test-all
@@ -137,6 +137,7 @@ simulate: bin/go.work bin/gotestsum ## run the simulated faults and the models w
 	@status=0; \
 	$(SIMULATE) -run '^TestChaos$$' ./internal/node ./module/redis -chaos.seed $(SEED) -chaos.runs $(RUNS) || status=1; \
 	$(SIMULATE) -run '^TestHistory$$' ./module/redis -chaos.seed $(SEED) -history.runs $(RUNS) || status=1; \
+	$(SIMULATE) -run '^TestHistories' ./internal/appcache -history.seed $(SEED) -history.runs $(RUNS) || status=1; \
 	$(SIMULATE) ./internal/record ./internal/sessiondb/modeltest -model.seed $(SEED) -model.runs $$((25 * $(RUNS))) || status=1; \
 	exit $$status
 

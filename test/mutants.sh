@@ -5,7 +5,8 @@
 # The text before a patch's diff says how to find the bug. For the simulated driver, "Workload:" names a workload other
 # than records. For real processes, "Seeds:" lists the seeds to try, in order, and "Actions:" what they choose from.
 # If a driver would take too long to find the bug, "Test:" names a package and an ordinary test that must fail instead.
-# For the clients' caches, "Story:" names the subtest of TestCaches that must report a violation.
+# For the clients' caches, "Story:" names the subtest of TestCaches that must report a violation. The patches of
+# internal/appcache need no such text: its own generated history finds them.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 patches=$(git ls-files '*/testdata/faults/*.patch' | grep -E "${1:-.}") || { echo "No patch matches $1." >&2; exit 1; }
@@ -34,6 +35,11 @@ run_simulated() {
 	workload=$(header Workload)
 	go test -count=1 -run "^TestChaos$/${workload:-records}" ./internal/node -chaos.runs 300 >log 2>&1 && return
 	found=$(awk '/--- FAIL.*seed/ { seed = $3 } sub(/.*found by/, "found by") { print seed ": " $0; exit }' log)
+}
+
+run_history() {
+	go test -count=1 -run '^TestHistoriesMatchRegister$' ./internal/appcache -history.runs 60 >log 2>&1 && return
+	found=$(awk '/--- FAIL.*seed/ { print "found by " $3; exit }' log)
 }
 
 run_processes() {
@@ -66,6 +72,8 @@ for patch in $patches; do
 		run_test
 	elif [ -n "$(header Story)" ]; then
 		run_story
+	elif [[ $patch == internal/appcache/* ]]; then
+		run_history
 	elif [[ $patch == internal/node/* ]]; then
 		run_simulated
 	else
