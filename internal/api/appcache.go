@@ -72,7 +72,8 @@ func (c Call) putCached() error {
 	reply, err := c.api.Caches.Put(c.Context(), c.tenant.Space, req)
 	if errors.Is(err, appcache.ErrNoOwner) {
 		return problem.New(http.StatusServiceUnavailable, "cache-unavailable", "The cache cannot run this write now",
-			"%v. It may have been applied. Send it again with the same id; \"klatch status\" names the cause.", err).Retry(1)
+			"%v. It may have been applied, so send it again with the same id. If that fails too, run klatch status.",
+			err).Retry(1)
 	}
 	if err != nil {
 		return cacheProblem(c.purgeProblem(err))

@@ -75,8 +75,8 @@ type transfer struct {
 func (s *Service) Join(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
 	defer cancel()
-	// Nodes that join at the same time can get each other's keys. So this node also asks those that have appeared during
-	// its pull, and those that have asked it too early must ask again.
+	// Nodes that join at the same time can get each other's keys. So this node also asks those that have appeared
+	// during its pull, and those that have asked it too early must ask again.
 	var asked []proto.Sender
 	var errs []error
 	for {

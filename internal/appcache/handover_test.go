@@ -38,8 +38,9 @@ func TestHandoverKeepsWrittenValuesAndResults(t *testing.T) {
 				for i := range 60 {
 					r := c.begin(i % 3)
 					r.write(Set, keyScope(i), fmt.Sprint(padding, i), "stored", teaTag)
-					r.write(Add, keyScope(fmt.Sprint("count", i)), "0", "stored")
-					increments = append(increments, putOf(r.Header, Incr, itemOf(keyScope(fmt.Sprint("count", i)), "1")))
+					counter := keyScope(fmt.Sprint("count", i))
+					r.write(Add, counter, "0", "stored")
+					increments = append(increments, putOf(r.Header, Incr, itemOf(counter, "1")))
 					r.send(increments[i])
 				}
 				change(c)

@@ -64,7 +64,9 @@ func attempt[T any](p *process, f func(context.Context, *Service) (T, error)) (r
 
 func (p *process) check() bool {
 	req := CheckRequest{Position: p.position, Application: products.Application}
-	reply, err := attempt(p, func(ctx context.Context, s *Service) (CheckReply, error) { return s.Check(ctx, tenant, req) })
+	reply, err := attempt(p, func(ctx context.Context, s *Service) (CheckReply, error) {
+		return s.Check(ctx, tenant, req)
+	})
 	if err != nil {
 		return false
 	}

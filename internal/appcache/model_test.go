@@ -183,7 +183,8 @@ func TestHistoriesMatchRegister(t *testing.T) {
 								t.Fatalf("%s: %v, in\n%s", c.violation, events[i], events.around(i))
 							}
 						}
-						hits += len(slices.DeleteFunc(events, func(e event) bool { return e.op != "get" || e.value == "" }))
+						isNoHit := func(e event) bool { return e.op != "get" || e.value == "" }
+						hits += len(slices.DeleteFunc(events, isNoHit))
 					}
 					if hits < 20 {
 						t.Errorf("%d hits, want a history that reads values", hits)

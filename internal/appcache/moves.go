@@ -43,8 +43,8 @@ func senderOf(m cluster.Member) proto.Sender {
 	return proto.Sender{Node: m.Name, Incarnation: m.Incarnation}
 }
 
-// owners returns the nodes that own keys, or else this one. A joining node owns its keys once it has asked for them, and
-// a draining node until it has handed them over.
+// owners returns the nodes that own keys, or else this one. A joining node owns its keys once it has asked for them,
+// and a draining node until it has handed them over.
 func (s *Service) owners() (names []string) {
 	members := s.members()
 	s.moves.mu.Lock()

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// The waiting gets and the leases each get this part of Options.MaxBytes. With a budget of their own, leases are not
-	// evicted by values.
+	// The waiting gets and the leases each get this part of Options.MaxBytes. With a budget of their own, leases are
+	// not evicted by values.
 	waitersPart, leasesPart = 8, 16
 	// The approximate memory of a waiting get, and of a lease.
 	waiterBytes, leaseBytes = 32 << 10, 400

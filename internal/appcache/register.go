@@ -11,8 +11,8 @@ import (
 	"klatch/store"
 )
 
-// This file makes each key a register at its owner. The writes of a key run one at a time, in three steps: decide, purge
-// the key, and install the new value at the epoch of that purge. claim.go says when the purge can be skipped.
+// This file makes each key a register at its owner. The writes of a key run one at a time, in three steps: decide,
+// purge the key, and install the new value at the epoch of that purge. claim.go says when the purge can be skipped.
 //
 // Nodes can disagree about the owner, and a paused node can wake up with an old write in its socket. So the store's
 // order of purges decides, and never the list of members. A write is *stale*, and is not applied, if a foreign purge of

@@ -225,7 +225,8 @@ func TestWriteWithoutOwnerInvalidatesOrFails(t *testing.T) {
 		heal := c.isolate(c.nodes[2], true, time.Hour)
 		for _, op := range []Op{Add, Incr, Touch} {
 			r := c.begin(0)
-			if _, err := r.node.Put(t.Context(), tenant, putOf(r.Header, op, itemOf(key, "1"))); !errors.Is(err, ErrNoOwner) {
+			_, err := r.node.Put(t.Context(), tenant, putOf(r.Header, op, itemOf(key, "1")))
+			if !errors.Is(err, ErrNoOwner) {
 				t.Errorf("%s = %v, want ErrNoOwner", op, err)
 			}
 		}
@@ -360,16 +361,18 @@ func TestMalformedWritesChangeNothing(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *testCluster, key string) {
 		r := c.begin(0)
 		for name, change := range map[string]func(*PutRequest){
-			"unknown op":         func(p *PutRequest) { p.Op = endClaim },
-			"no ID":              func(p *PutRequest) { p.ID = "" },
-			"long ID":            func(p *PutRequest) { p.ID = strings.Repeat("x", maxIDBytes+1) },
-			"set after a miss":   func(p *PutRequest) { p.AfterMiss = true },
-			"no value":           func(p *PutRequest) { p.Items[0].Value = nil },
-			"value and integer":  func(p *PutRequest) { p.Items[0].Integer = new(int64) },
-			"incr of a value":    func(p *PutRequest) { p.Op = Incr },
-			"key twice":          func(p *PutRequest) { p.Items = append(p.Items, p.Items[0]) },
-			"negative TTL":       func(p *PutRequest) { p.Items[0].TTL = -1 },
-			"too large together": func(p *PutRequest) { p.Items = append(p.Items, itemOf(teaTag, string(p.Items[0].Value))) },
+			"unknown op":        func(p *PutRequest) { p.Op = endClaim },
+			"no ID":             func(p *PutRequest) { p.ID = "" },
+			"long ID":           func(p *PutRequest) { p.ID = strings.Repeat("x", maxIDBytes+1) },
+			"set after a miss":  func(p *PutRequest) { p.AfterMiss = true },
+			"no value":          func(p *PutRequest) { p.Items[0].Value = nil },
+			"value and integer": func(p *PutRequest) { p.Items[0].Integer = new(int64) },
+			"incr of a value":   func(p *PutRequest) { p.Op = Incr },
+			"key twice":         func(p *PutRequest) { p.Items = append(p.Items, p.Items[0]) },
+			"negative TTL":      func(p *PutRequest) { p.Items[0].TTL = -1 },
+			"too large together": func(p *PutRequest) {
+				p.Items = append(p.Items, itemOf(teaTag, string(p.Items[0].Value)))
+			},
 		} {
 			req := putOf(r.Header, Set, itemOf(key, strings.Repeat("x", MaxValueBytes)))
 			change(&req)

@@ -108,7 +108,9 @@ type Changes struct {
 
 // Changes returns what has been purged between since and the [Register.Current] epoch, up to MaxScopes of each kind. It
 // lists only the scopes for which wanted returns true.
-func (r *Register) Changes(ctx context.Context, tenant string, since uint64, wanted func(string) bool) (Changes, error) {
+func (r *Register) Changes(
+	ctx context.Context, tenant string, since uint64, wanted func(string) bool,
+) (Changes, error) {
 	if _, err := r.Current(ctx, tenant); err != nil {
 		return Changes{}, err
 	}
