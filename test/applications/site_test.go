@@ -181,7 +181,7 @@ func (s *site) admin(t *testing.T, request, mediaType string) []byte {
 	r.Header.Set("Accept", mediaType)
 	r.Header.Set("Authorization", "Bearer "+s.nodes[0].Token)
 	r.Header.Set("Sec-Fetch-Site", "same-origin")
-	response, err := transport.RoundTrip(r)
+	response, err := (&http.Client{Transport: transport}).Do(r) // the console redirects after a POST
 	if err != nil {
 		t.Fatal(err)
 	}
