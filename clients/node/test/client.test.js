@@ -4,6 +4,7 @@
 
 const assert = require("node:assert/strict");
 const dns = require("node:dns/promises");
+const { readFileSync, writeFileSync } = require("node:fs");
 const { test } = require("node:test");
 const { inspect } = require("node:util");
 const { startTimer } = require("../lib/client/attempt.js");
@@ -52,6 +53,29 @@ test("an unusable token file fails at once, unless there is a token", async (t) 
     assert.throws(() => new Client({}), new RegExp(`KLATCH_TOKEN_FILE: .*${file}`));
   }
   await connect(t, [await fakeNode(t, "a")], { token: "token" });
+});
+
+for (const list of ["A B", "A;B", ",A,\r\n B,"]) {
+  test(`nodes may be written as ${inspect(list)}`, async (t) => {
+    const [a, b] = [await fakeNode(t, "a"), await fakeNode(t, "b")];
+    const rig = await connect(t, [], { nodes: list.replace("A", a.url).replace("B", b.url) });
+    assert.deepEqual(rig.states().sort(), ["a ready", "b ready"]);
+  });
+}
+
+test("files may come from Windows, unless they are in UTF-16", async (t) => {
+  const { tls, ca } = certificate(t, "IP:127.0.0.1");
+  writeFileSync(ca, `\uFEFF${readFileSync(ca, "utf8").replaceAll("\n", "\r\n")}`);
+  process.env.KLATCH_TOKEN_FILE = `${ca}.token`;
+  t.after(() => delete process.env.KLATCH_TOKEN_FILE);
+  writeFileSync(`${ca}.token`, "\uFEFFtoken\r\n");
+  const node = await fakeNode(t, "a", { tls });
+  const rig = await connect(t, [node], { ca });
+  await rig.read();
+  assert.equal(node.calls[0].headers.authorization, "Bearer token");
+
+  writeFileSync(`${ca}.token`, "\uFEFFtoken\r\n", "utf16le");
+  assert.throws(() => new Client({}), /KLATCH_TOKEN_FILE: .*in UTF-8/);
 });
 
 test("addresses sort by health, host, hash and origin", () => {

@@ -560,7 +560,7 @@ class RealNodeTests(SimpleTestCase):
             ({"APPLICATION": None}, "['APPLICATION'] must name"),
             *(({"APPLICATION": name}, "1 to 256 bytes") for name in ("", 1, "é" * 129, "a\nb", "\ud800")),
             ({"USER": None}, "['USER'] must be a function"),
-            ({"NODES": NODE}, "list of URLs"),
+            ({"NODES": []}, "list of URLs"),
             ({"NODES": ["127.0.0.1:7070"]}, "http://HOST:PORT"),
             ({"NODES": ["http://user:password@klatch"]}, "http://HOST:PORT"),
             ({"NODES": ["https://klatch"], "CA": "missing.pem"}, "missing.pem"),

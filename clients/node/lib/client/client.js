@@ -147,24 +147,26 @@ class Client {
   }
 }
 
+const SWITCHES = { true: true, yes: true, on: true, 1: true, false: false, no: false, off: false, 0: false };
+
 function parseOptions({
   nodes = process.env.KLATCH_NODES || "http://127.0.0.1:7070",
   token = process.env.KLATCH_TOKEN || readToken(process.env.KLATCH_TOKEN_FILE),
   ca = process.env.KLATCH_CA,
   timeout = 10_000,
-  discovery = { true: true, false: false }[process.env.KLATCH_DISCOVERY?.toLowerCase() || "true"],
+  discovery = SWITCHES[process.env.KLATCH_DISCOVERY?.trim().toLowerCase() || "true"],
   logger = new Console(process.stderr),
   ...unknown
 }) {
-  const urls = typeof nodes === "string" ? nodes.split(",") : nodes;
+  const urls = String(nodes).match(/[^\s,;]+/g) ?? []; // an array's items may be lists too
   checkOption(Object.keys(unknown).length === 0, `unknown option ${Object.keys(unknown)}`);
-  checkOption(urls?.length > 0 && urls.every(isNodeUrl), "nodes must be URLs, such as http://127.0.0.1:7070");
+  checkOption(urls.length > 0 && urls.every(isNodeUrl), "nodes must be URLs, such as http://127.0.0.1:7070");
   checkOption(!token || /^[!-~]+$/.test(token.trim()), "token must be the output of klatch token new");
   checkOption(Number.isFinite(timeout) && timeout > 0, "timeout must be a positive number of milliseconds");
   checkOption(typeof discovery === "boolean", "discovery and KLATCH_DISCOVERY must be true or false");
   checkOption(logger?.info && logger.warn, "logger must have the methods info and warn");
   const pem = ca && readFileSync(ca, "utf8");
-  checkOption(!ca || pem.includes("CERTIFICATE-----"), "ca must be the path of a PEM file with certificates");
+  checkOption(!ca || pem.includes("CERTIFICATE-----"), "ca must be the path of a PEM file with certificates, in UTF-8");
   return {
     urls: urls.map((url) => new URL(url)),
     token: token ? token.trim() : undefined,
@@ -184,6 +186,7 @@ function readToken(file) {
     throw new TypeError(`klatch: KLATCH_TOKEN_FILE: ${cause.message}`, { cause });
   }
   checkOption(token, `KLATCH_TOKEN_FILE: ${file} is empty`);
+  checkOption(/^[!-~]+$/.test(token), `KLATCH_TOKEN_FILE: ${file} must hold one token and nothing else, in UTF-8`);
   return token;
 }
 

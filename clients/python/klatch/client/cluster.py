@@ -41,7 +41,7 @@ class Cluster:
     def __init__(self, settings: Settings) -> None:
         self.addresses: list[Address] = []
         self._settings = settings
-        self._configured = [Target.of_url(url.strip()) for url in settings.urls]
+        self._configured = [Target.of_url(url) for url in settings.urls]
         self._learned: list[Target] = []
         secure = settings.ca or any(target.scheme == "https" for target in self._configured)
         self._tls = ssl.create_default_context(cafile=settings.ca or None) if secure else None

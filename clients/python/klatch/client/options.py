@@ -13,6 +13,8 @@ from .paths import Paths
 
 Options = dict[str, Any]
 
+_SWITCHES = dict.fromkeys(("true", "yes", "on", "1"), True) | dict.fromkeys(("false", "no", "off", "0"), False)
+
 
 def parse_options(given: Options, own_defaults: Options, label: Callable[[str], str]) -> Options:
     """Validate the given settings, and add the defaults.
@@ -22,18 +24,20 @@ def parse_options(given: Options, own_defaults: Options, label: Callable[[str], 
     """
     defaults = {
         "APPLICATION": None,
-        "NODES": (os.environ.get("KLATCH_NODES") or "http://127.0.0.1:7070").split(","),
+        "NODES": os.environ.get("KLATCH_NODES") or "http://127.0.0.1:7070",
         "TOKEN": os.environ.get("KLATCH_TOKEN"),
         "CA": os.environ.get("KLATCH_CA"),
         "TIMEOUT": 10,
-        "DISCOVERY": {"true": True, "false": False}.get((os.environ.get("KLATCH_DISCOVERY") or "true").lower()),
+        "DISCOVERY": _SWITCHES.get(os.environ.get("KLATCH_DISCOVERY", "").strip().lower() or "true"),
         "LOCK_PATHS": [],
         "NO_LOCK_PATHS": [],
     } | own_defaults
     if unknown := sorted(given.keys() - defaults.keys()):
         raise ValueError(f"unknown keys {', '.join(map(label, unknown))}; use {', '.join(map(label, defaults))}")
     options = defaults | given
-    if isinstance(options["NODES"], str) or not options["NODES"]:
+    lists = [options["NODES"]] if isinstance(options["NODES"], str) else options["NODES"] or []
+    options["NODES"] = [url for text in lists for url in re.findall(r"[^\s,;]+", str(text))]
+    if not options["NODES"]:
         raise ValueError(f"{label('NODES')} must be a list of URLs")
     for name in ("LOCK_PATHS", "NO_LOCK_PATHS"):
         options[name] = parse_paths(options[name], label(name))
@@ -77,7 +81,7 @@ def new_client(settings: Settings, kind: type[Client] = Client) -> Client:
     try:
         return kind(settings)
     except OSError as error:
-        raise ValueError(f"cannot load the CA file {settings.ca}: {error}") from error
+        raise ValueError(f"cannot load the CA file {settings.ca} as PEM in UTF-8: {error}") from error
 
 
 def _read_token() -> str:
@@ -86,9 +90,11 @@ def _read_token() -> str:
     if not file:
         return ""
     try:
-        token = Path(file).read_text("ascii", "replace").strip()
+        token = Path(file).read_text("utf-8-sig", "replace").strip()
     except OSError as error:
         raise ValueError(f"KLATCH_TOKEN_FILE: {error}") from error
     if not token:
         raise ValueError(f"KLATCH_TOKEN_FILE: {file} is empty")
+    if not re.fullmatch("[!-~]+", token):
+        raise ValueError(f"KLATCH_TOKEN_FILE: {file} must hold one token and nothing else, in UTF-8")
     return token

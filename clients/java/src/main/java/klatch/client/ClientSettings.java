@@ -1,6 +1,6 @@
 package klatch.client;
 
-import java.io.FileInputStream;
+import java.io.ByteArrayInputStream;
 import java.io.IOException;
 import java.net.URLEncoder;
 import java.nio.charset.StandardCharsets;
@@ -13,6 +13,8 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.TimeUnit;
 import java.util.function.UnaryOperator;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.SSLSocketFactory;
 import javax.net.ssl.TrustManagerFactory;
@@ -22,6 +24,12 @@ import javax.net.ssl.TrustManagerFactory;
  * effective values, and throw IllegalArgumentException for invalid ones.
  */
 public final class ClientSettings {
+    private static final Pattern LIST_ITEM = Pattern.compile("(?U)[^\\s,;]+");
+    private static final Pattern SECONDS = Pattern.compile("(\\d{1,9}) ?s?");
+
+    /** The byte order mark with which Windows begins a file in UTF-8, as {@link #read} would return it. */
+    private static final String BYTE_ORDER_MARK = "\u00EF\u00BB\u00BF";
+
     public String nodes;
     public String token;
     public String ca;
@@ -43,19 +51,20 @@ public final class ClientSettings {
         settings.discovery = properties.apply("discovery");
         String timeout = properties.apply("timeout");
         if (timeout != null) {
-            if (!timeout.matches("\\d{1,9}")) {
+            Matcher seconds = SECONDS.matcher(timeout.strip());
+            if (!seconds.matches()) {
                 throw new IllegalStateException("klatch.timeout must be a number of seconds");
             }
-            settings.timeoutSeconds = Integer.parseInt(timeout);
+            settings.timeoutSeconds = Integer.parseInt(seconds.group(1));
         }
         return settings;
     }
 
     List<Endpoint> endpoints() {
         var endpoints = new ArrayList<Endpoint>();
-        for (String url :
-                valueOf(nodes, "KLATCH_NODES", "http://127.0.0.1:7070").split(",")) {
-            endpoints.add(new Endpoint(url.strip(), this::tls));
+        Matcher urls = LIST_ITEM.matcher(valueOf(nodes, "KLATCH_NODES", "http://127.0.0.1:7070"));
+        while (urls.find()) {
+            endpoints.add(new Endpoint(urls.group(), this::tls));
         }
         if (endpoints.isEmpty()) {
             throw new IllegalArgumentException("nodes needs a URL");
@@ -91,9 +100,13 @@ public final class ClientSettings {
             return null;
         }
         try {
-            String value = Files.readString(Path.of(file)).strip();
+            String value = read(file).strip();
             if (value.isEmpty()) {
                 throw new IllegalArgumentException("KLATCH_TOKEN_FILE: " + file + " is empty");
+            }
+            if (!value.matches("\\p{Graph}+")) {
+                throw new IllegalArgumentException(
+                        "KLATCH_TOKEN_FILE: " + file + " must hold one token and nothing else, in UTF-8");
             }
             return value;
         } catch (IOException e) {
@@ -103,10 +116,10 @@ public final class ClientSettings {
 
     boolean discovers() {
         String value = valueOf(discovery, "KLATCH_DISCOVERY", "true");
-        if (!value.matches("(?i)true|false")) {
+        if (!value.matches("(?i)true|yes|on|1|false|no|off|0")) {
             throw new IllegalArgumentException("discovery must be true or false, not \"" + value + "\"");
         }
-        return Boolean.parseBoolean(value);
+        return value.matches("(?i)true|yes|on|1");
     }
 
     long timeoutNanos() {
@@ -121,17 +134,16 @@ public final class ClientSettings {
         try {
             return (file == null ? SSLContext.getDefault() : trusting(file)).getSocketFactory();
         } catch (IOException | GeneralSecurityException e) {
-            throw new IllegalArgumentException("ca: " + e.getMessage(), e);
+            throw new IllegalArgumentException("ca: " + file + " must be a PEM file, in UTF-8: " + e, e);
         }
     }
 
     private static SSLContext trusting(String file) throws IOException, GeneralSecurityException {
         var roots = KeyStore.getInstance(KeyStore.getDefaultType());
         roots.load(null, null);
-        try (var in = new FileInputStream(file)) {
-            for (var certificate : CertificateFactory.getInstance("X.509").generateCertificates(in)) {
-                roots.setCertificateEntry("root" + roots.size(), certificate);
-            }
+        var in = new ByteArrayInputStream(read(file).getBytes(StandardCharsets.ISO_8859_1));
+        for (var certificate : CertificateFactory.getInstance("X.509").generateCertificates(in)) {
+            roots.setCertificateEntry("root" + roots.size(), certificate);
         }
         if (roots.size() == 0) {
             throw new IOException(file + " has no certificate");
@@ -141,6 +153,11 @@ public final class ClientSettings {
         var context = SSLContext.getInstance("TLS");
         context.init(null, trust.getTrustManagers(), null);
         return context;
+    }
+
+    /** Returns one character for each byte, since the comments in a bundle of certificates may be in any encoding. */
+    private static String read(String file) throws IOException {
+        return Files.readString(Path.of(file), StandardCharsets.ISO_8859_1).replaceFirst("^" + BYTE_ORDER_MARK, "");
     }
 
     private static String valueOf(String setting, String variable, String otherwise) {
