@@ -12,11 +12,12 @@ WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 COPY --from=source /src .
-ARG VERSION=dev
+# Replaces the version that the source states.
+ARG VERSION=
 # Releases use PGO=cmd/klatch/release.pgo. Profile-guided optimization adds minutes to the build.
 ARG PGO=off
 RUN CGO_ENABLED=0 go build -trimpath -buildvcs=false -gcflags=all=-dwarf=false -pgo="$PGO" \
-      -ldflags "-s -w -X main.release=$VERSION" -o /out/klatch ./cmd/klatch \
+      -ldflags "-s -w ${VERSION:+-X main.release=$VERSION}" -o /out/klatch ./cmd/klatch \
  && mkdir /out/empty /out/doc \
  && cp LICENSE /out/doc/copyright \
  && bash deploy/package/licenses.sh ./cmd/klatch > /out/doc/libraries

@@ -6,7 +6,7 @@ SHELL := $(or $(shell command -v bash 2>/dev/null),/bin/sh)
 .SHELLFLAGS := -o pipefail -c
 .DEFAULT_GOAL := help
 
-VERSION ?= $(shell git describe --tags --match 'v[0-9]*' --always --dirty 2>/dev/null || echo dev)
+VERSION ?= $(shell deploy/package/version.sh)
 PREFIX ?= /usr/local
 
 export PATH := $(CURDIR)/bin/tools/bin:$(PATH):/usr/sbin:/sbin

@@ -96,7 +96,7 @@ services:
     build: # only here, because concurrent builds of one tag conflict
       context: .
       args:
-        VERSION: ${KLATCH_VERSION:-dev}
+        VERSION: ${KLATCH_VERSION:-}
     command: init --secrets-dir /run/secrets --app-dir /run/klatch /var/lib/klatch /nodes/2 /nodes/3
     environment: # your own secrets, if any
       KLATCH_INIT_CLUSTER_SECRET: ${KLATCH_INIT_CLUSTER_SECRET:-}

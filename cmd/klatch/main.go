@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"runtime/debug"
 	"slices"
 	"syscall"
 	"time"
@@ -30,14 +29,7 @@ const (
 	exitUsage  = 2
 )
 
-// release is set by the linker, or by main after go install.
-var release = "dev"
-
 func main() {
-	// Only a module that the go command has downloaded has a checksum.
-	if info, ok := debug.ReadBuildInfo(); ok && release == "dev" && info.Main.Sum != "" {
-		release = info.Main.Version
-	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	afterRepeats(ctx, stop) // after that, a second signal kills the process
 	root := newRoot()

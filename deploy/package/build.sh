@@ -8,12 +8,11 @@ shift
 
 NFPM=github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0
 
-: "${VERSION:=$(git describe --tags --match 'v[0-9]*' --always --dirty)}"
-SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
-# Package versions must start with a digit and increase monotonically. A commit after v1.2.0 becomes 1.2.0+5.gabcdef0,
-# and v1.3.0-rc.1 becomes 1.3.0~rc.1, which sorts before 1.3.0.
-PACKAGE_VERSION=$(sed -E 's/^v//; s/-([0-9]+)-g/+\1.g/; s/-dirty$/.dirty/; s/-/~/g' <<<"$VERSION")
-[[ $PACKAGE_VERSION =~ ^[0-9]+\. ]] || PACKAGE_VERSION=0.0.0+$(git rev-list --count HEAD).g$PACKAGE_VERSION
+: "${VERSION:=$(deploy/package/version.sh)}"
+# The files of a source archive have the time of its commit.
+SOURCE_DATE_EPOCH=$(if [ -e .git ]; then git log -1 --format=%ct; else date -r go.mod +%s; fi)
+# Package versions must start with a digit. v1.3.0-rc.1 becomes 1.3.0~rc.1, which sorts before 1.3.0.
+PACKAGE_VERSION=$(sed 's/^v//; s/-/~/g' <<<"$VERSION")
 export VERSION SOURCE_DATE_EPOCH PACKAGE_VERSION LC_ALL=C TZ=UTC
 umask 022
 

@@ -7,7 +7,7 @@ cd "$(dirname "$0")/../.."
 export LC_ALL=C
 
 [ -z "$(git status --porcelain)" ] || { echo "Commit your changes first, so that others can build the same release." >&2; exit 1; }
-: "${VERSION:=$(git describe --tags --match 'v[0-9]*' --always)}"
+: "${VERSION:=$(deploy/package/version.sh)}"
 export VERSION
 
 # bill prints a CycloneDX SBOM of the modules linked into a binary. For reproducibility, it omits the serial number and
