@@ -24,7 +24,7 @@ django() ( # VERSIONS
 )
 
 maven() {
-	mvn -B -q -f clients/java "$@"
+	mvn -B -q -f clients/java --projects .,tomcat "$@"
 }
 
 # The classes are compiled as for a release. Compiling them against the tested Tomcat would hide a changed signature.

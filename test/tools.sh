@@ -128,7 +128,7 @@ bootstrap_debian() {
 # fetch_java_quick_start fills Maven's local repository, because the quick start's test has no network.
 fetch_java_quick_start() {
 	local -x MAVEN_OPTS="-XX:TieredStopAtLevel=1 ${MAVEN_OPTS-}"
-	mvn -B -q -f clients/java install -Dmaven.test.skip
+	mvn -B -q -f clients/java deploy -Dmaven.test.skip -DaltDeploymentRepository="bin::file://$PWD/bin/quickstart/deployed"
 	install -d bin/quickstart
 	sed -n '/^<project>/,/^<\/project>/p' docs/getting-started/java.md >bin/quickstart/pom.xml
 	sed -n '/^<dependency>/,/^<\/dependency>/p' docs/how-to/shared-cache.md | # the test continues with that recipe

@@ -2,10 +2,11 @@
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
 
+  <!-- The dependencies and the build of src. The module tomcat inherits both, and writes its jar to target. -->
   <groupId>klatch</groupId>
-  <artifactId>klatch-tomcat</artifactId>
+  <artifactId>klatch-java</artifactId>
   <version>0.3.0${changelist}</version>
-  <name>klatch-tomcat</name>
+  <packaging>pom</packaging>
   <description>Keeps the HTTP sessions of Tomcat and Spring, and Spring's caches, in a klatch cluster.</description>
   <licenses>
     <license>
@@ -13,6 +14,11 @@
       <url>https://www.apache.org/licenses/LICENSE-2.0.txt</url>
     </license>
   </licenses>
+
+  <modules>
+    <module>tomcat</module>
+    <module>starter</module>
+  </modules>
 
   <properties>
     <maven.compiler.release>11</maven.compiler.release>
@@ -30,7 +36,12 @@
     <authorization-server.version>1.5.3</authorization-server.version>
     <!-- The version's suffix. Maven allows only a few names of properties there. -->
     <changelist/>
-    <source.root>${project.basedir}/src</source.root>
+    <!-- The module tomcat overrides these four. This POM itself has no tests, and is not published. -->
+    <client.root>${project.basedir}</client.root>
+    <skipTests>true</skipTests>
+    <maven.install.skip>true</maven.install.skip>
+    <maven.deploy.skip>true</maven.deploy.skip>
+    <source.root>${client.root}/src</source.root>
     <excludedGroups>slow</excludedGroups>
     <tomcat11.phase>test</tomcat11.phase>
   </properties>
@@ -208,14 +219,15 @@
   </dependencies>
 
   <build>
+    <directory>${client.root}/target</directory>
     <sourceDirectory>${source.root}/main/java</sourceDirectory>
     <testSourceDirectory>${source.root}/test/java</testSourceDirectory>
     <resources>
       <resource>
-        <directory>src/main/resources</directory>
+        <directory>${client.root}/src/main/resources</directory>
       </resource>
       <resource>
-        <directory>src/main/resources-filtered</directory>
+        <directory>${client.root}/src/main/resources-filtered</directory>
         <filtering>true</filtering>
       </resource>
     </resources>
@@ -240,6 +252,7 @@
         <artifactId>maven-shade-plugin</artifactId>
         <version>3.6.1</version>
         <configuration>
+          <createDependencyReducedPom>false</createDependencyReducedPom>
           <relocations>
             <relocation>
               <pattern>org.apache.hc</pattern>
@@ -280,41 +293,21 @@
             </filter>
           </filters>
         </configuration>
-        <executions>
-          <execution>
-            <goals>
-              <goal>shade</goal>
-            </goals>
-          </execution>
-        </executions>
       </plugin>
       <plugin>
         <artifactId>maven-install-plugin</artifactId>
         <version>3.1.4</version>
-        <executions>
-          <!-- Spring Boot's users get the same jar under a name of their own, since they may have no Tomcat. -->
-          <execution>
-            <id>starter</id>
-            <phase>install</phase>
-            <goals>
-              <goal>install-file</goal>
-            </goals>
-            <configuration>
-              <file>${project.build.directory}/${project.build.finalName}.jar</file>
-              <groupId>${project.groupId}</groupId>
-              <artifactId>klatch-spring-boot-starter</artifactId>
-              <version>${project.version}</version>
-              <packaging>jar</packaging>
-              <generatePom>true</generatePom>
-            </configuration>
-          </execution>
-        </executions>
+      </plugin>
+      <plugin>
+        <artifactId>maven-deploy-plugin</artifactId>
+        <version>3.1.4</version>
       </plugin>
       <plugin>
         <artifactId>maven-surefire-plugin</artifactId>
         <version>3.5.4</version>
         <configuration>
           <argLine>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC</argLine>
+          <workingDirectory>${client.root}</workingDirectory>
           <redirectTestOutputToFile>true</redirectTestOutputToFile>
           <classpathDependencyExcludes>org.springframework.boot:spring-boot-health</classpathDependencyExcludes>
           <systemPropertyVariables>
@@ -388,13 +381,13 @@
             <version>3.28.0</version>
             <configuration>
               <rulesets>
-                <ruleset>${project.basedir}/pmd.xml</ruleset>
+                <ruleset>${client.root}/pmd.xml</ruleset>
               </rulesets>
               <includeTests>true</includeTests>
               <testSourceRoots>
                 <root>${project.build.testSourceDirectory}</root>
-                <root>${project.basedir}/../../test</root>
-                <root>${project.basedir}/../../examples</root>
+                <root>${client.root}/../../test</root>
+                <root>${client.root}/../../examples</root>
               </testSourceRoots>
               <targetJdk>${maven.compiler.testRelease}</targetJdk>
               <skipPmdError>false</skipPmdError>
@@ -493,7 +486,7 @@
       <id>javax</id>
       <properties>
         <changelist>-javax</changelist>
-        <source.root>${project.basedir}/target/javax/src</source.root>
+        <source.root>${client.root}/target/javax/src</source.root>
         <tomcat.version>9.0.111</tomcat.version>
         <tomcat11.phase>none</tomcat11.phase>
         <spring.version>5.3.31</spring.version>
@@ -505,11 +498,12 @@
         <pmd.skip>true</pmd.skip>
       </properties>
       <build>
-        <directory>${project.basedir}/target/javax</directory>
+        <directory>${client.root}/target/javax</directory>
         <plugins>
           <plugin>
             <artifactId>maven-antrun-plugin</artifactId>
             <version>3.1.0</version>
+            <inherited>false</inherited>
             <executions>
               <execution>
                 <phase>generate-sources</phase>

@@ -3,7 +3,9 @@ package module
 import (
 	"io/fs"
 	"os"
+	"os/exec"
 	"path"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -69,10 +71,14 @@ func TestReleaseVersionsAgree(t *testing.T) {
 	const version = `(\d+\.\d+\.\d+)`
 	want := matches(t, "CHANGELOG.md", `^## `+version)[0]
 	const jar = `klatch-(?:tomcat|spring-boot-starter)(?:-|</artifactId>\s*<version>)`
+	const pom = `<artifactId>klatch-[\w-]+</artifactId>\s*<version>`
 	prefixes := map[string]string{
-		"clients/java/pom.xml":          jar,
+		"clients/java/pom.xml":          pom,
+		"clients/java/starter/pom.xml":  pom,
+		"clients/java/tomcat/pom.xml":   pom,
 		"clients/node/package.json":     `^  "version": "`,
 		"clients/python/pyproject.toml": `^version = "`,
+		"cmd/klatch/version.go":         `^var release = "v`,
 		"deploy/helm/klatch/Chart.yaml": `^(?:version|appVersion): `,
 		"docs/getting-started/java.md":  jar,
 		"docs/how-to/production.md":     jar,
@@ -93,6 +99,32 @@ func TestReleaseVersionsAgree(t *testing.T) {
 			if got != want {
 				t.Errorf("%s has version %s, want %s as in CHANGELOG.md", file, got, want)
 			}
+		}
+	}
+}
+
+func TestBuildsStateTheReleaseWithOrWithoutATag(t *testing.T) {
+	release := "v" + matches(t, "CHANGELOG.md", `^## (\d+\.\d+\.\d+)`)[0]
+	outer := t.TempDir()
+	dir := filepath.Join(outer, "source")
+	copySource(t, root, dir)
+	const commit = "git -c user.name=test -c user.email=test@example.org commit -qa --allow-empty -m test"
+	for _, step := range []struct{ name, command, suffix string }{
+		{"an archive", "true", ""},
+		{"an archive in another repository", "(cd .. && git init -q && " + commit + " && git tag v9.9.9)", ""},
+		{"a checkout without tags", "git init -q && git add Makefile && " + commit, `\+1\.g[0-9a-f]+`},
+		{"the tag", "git tag " + release, ""},
+		{"a changed file", "echo >> Makefile", `\+1\.g[0-9a-f]+\.dirty`},
+		{"a later commit", commit, `\+2\.g[0-9a-f]+`},
+	} {
+		cmd := exec.CommandContext(t.Context(), "sh", "-ec",
+			"chmod +x deploy/package/version.sh && "+step.command+" && make --dry-run build")
+		cmd.Dir = dir
+		cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + outer}
+		out, err := cmd.CombinedOutput()
+		want := `main\.release=` + regexp.QuoteMeta(release) + step.suffix + `"`
+		if err != nil || !regexp.MustCompile(want).Match(out) {
+			t.Errorf("make build in %s = %s, %v; want %s in it", step.name, out, err, want)
 		}
 	}
 }

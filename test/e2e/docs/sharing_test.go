@@ -1,0 +1,63 @@
+//go:build e2e && linux
+
+package docs
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestInstallGuideDeploysTheJavaClient(t *testing.T) {
+	if !isolated(t) {
+		return
+	}
+	p := open(t, "docs/how-to/install.md")
+	p.blocks = p.section("Publishing the Java client")
+	p.sh("mkdir clients && cp -a '" + p.root + "/clients/java' clients")
+	// make tools has downloaded the plugins. In the namespace, Java takes every user for root.
+	p.sh(`test -w ~root || MAVEN_OPTS+=" -Duser.home=$HOME"`)
+	p.sh(`mvn() { MAVEN_OPTS="-XX:TieredStopAtLevel=1 $MAVEN_OPTS" command mvn --batch-mode "$@"; }`)
+	repository := p.temp + "/repository"
+	deploy := p.replace(strings.TrimSpace(p.next("sh")), "https://maven.example.com/releases", "file://"+repository)
+	p.sh(deploy + " -Dmaven.install.skip -Dchangelist=-deployed") // a version that no other repository has
+	p.sh(fmt.Sprintf(`! grep -rF --include='*.pom' '${' '%s'`, repository))
+	version := strings.TrimSpace(p.sh("cd '" + repository + "/klatch/klatch-spring-boot-starter' && ls -d *-deployed"))
+
+	// This project starts with an empty local repository, and gets only Maven's plugins from the usual one.
+	p.enter("elsewhere")
+	p.write("settings.xml", `<settings><localRepository>local</localRepository><mirrors><mirror><id>plugins</id>
+		<mirrorOf>central</mirrorOf><url>file://${user.home}/.m2/repository</url></mirror></mirrors></settings>`)
+	p.write("pom.xml", fmt.Sprintf(`<project><modelVersion>4.0.0</modelVersion>
+		<groupId>demo</groupId><artifactId>demo</artifactId><version>1</version>
+		<repositories><repository><id>company</id><url>file://%s</url></repository></repositories>
+		<dependencies><dependency>
+			<groupId>klatch</groupId><artifactId>klatch-spring-boot-starter</artifactId><version>%s</version>
+		</dependency></dependencies></project>`, repository, version))
+	p.sh("mkdir -p src/main/java")
+	p.write("src/main/java/Demo.java", "class Demo { klatch.client.ClientSettings settings; }")
+	p.sh("mvn -q -s settings.xml org.apache.maven.plugins:maven-compiler-plugin:3.14.1:compile")
+	p.sh("test -f target/classes/Demo.class")
+}
+
+func TestInstallGuideGetsTheGoModuleFromGit(t *testing.T) {
+	if !isolated(t) {
+		return
+	}
+	p := open(t, "docs/how-to/install.md")
+	p.blocks = p.section("Using the Go module from Git")
+	p.sh("git init -q -b main . && git -C '" + p.root + "' archive HEAD | tar -x && git add -A -- . ':!bin'")
+	p.sh("git -c user.name=test -c user.email=test@example.com commit -qm klatch")
+	// Git reads that repository in place of the guide's server. The dependencies come from the usual module cache.
+	p.sh(`export GIT_ALLOW_PROTOCOL=file GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0="url.file://$PWD.insteadOf" ` +
+		`GIT_CONFIG_VALUE_0=https://git.example.com/you/klatch`)
+	p.sh(`export GOPROXY="file://$(go env GOMODCACHE)/cache/download" GONOSUMDB='*' GOFLAGS="$GOFLAGS -modcacherw" ` +
+		`GOMODCACHE='` + p.temp + `/modules'`)
+	p.enter("counter")
+	p.write("main.go", "package main\n\nimport \"klatch\"\n\nfunc main() { klatch.Open(klatch.Config{}) }\n")
+	p.sh("go mod init counter")
+	// Without -e, go mod tidy needs the modules that the dependencies' tests import, which the cache may lack.
+	p.run(p.replace(p.next("sh"), "go mod tidy", "go mod tidy -e"))
+	p.sh("go build -o counter .")
+	p.wantContains(p.sh("go version -m counter"), "git.example.com/you/klatch.git")
+}
