@@ -22,6 +22,7 @@ import (
 	"klatch/internal/node"
 	"klatch/internal/sessiondb/rules"
 	"klatch/internal/sessionhttp"
+	"klatch/internal/setting"
 )
 
 // Config configures an embedded node. The zero value runs a standalone node that opens no ports.
@@ -172,11 +173,8 @@ func assignCluster(cfg *config.Config, c *Config) (problems []error) {
 	cfg.Name = cmp.Or(c.Name, "go-"+strings.ToLower(rand.Text()[:10]))
 	cfg.Store, cfg.StoreUser, cfg.StorePassword = splitUser(cmp.Or(c.Store, cfg.Store))
 	// An element may be a list or empty, as the value of an environment variable often is.
-	for seed := range strings.SplitSeq(strings.Join(c.Join, ","), ",") {
-		if seed == "" {
-			continue
-		}
-		address, err := cluster.SeedAddress(strings.TrimSpace(seed))
+	for _, seed := range setting.Split(strings.Join(c.Join, ",")) {
+		address, err := cluster.SeedAddress(seed)
 		if err != nil {
 			problems = append(problems,
 				fmt.Errorf("%s %q: use a host, such as web2, or a gossip address as host:port", fields["join"], seed))

@@ -6,13 +6,13 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
-	"os"
 	"sync/atomic"
 	"time"
 
 	"klatch/internal/access"
 	"klatch/internal/config"
 	"klatch/internal/node"
+	"klatch/internal/platform/userfile"
 	"klatch/internal/secret"
 )
 
@@ -39,10 +39,10 @@ func (t *transport) watch(c *config.Config, files *node.Reloader, guard *access.
 	var all []node.File
 	for i := range c.TLSCert {
 		all = append(all,
-			node.File{Path: c.TLSCert[i], Read: os.ReadFile}, node.File{Path: c.TLSKey[i], Read: secret.ReadFile})
+			node.File{Path: c.TLSCert[i], Read: userfile.Read}, node.File{Path: c.TLSKey[i], Read: secret.ReadFile})
 	}
 	if c.TLSClientCA != "" {
-		all = append(all, node.File{Path: c.TLSClientCA, Read: os.ReadFile})
+		all = append(all, node.File{Path: c.TLSClientCA, Read: userfile.Read})
 	}
 	return files.Add(c, "tls.cert", func(texts [][]byte) error {
 		read, err := readTransport(c, texts)

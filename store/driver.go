@@ -44,6 +44,18 @@ type NetworkConnector interface {
 	Servers() []string
 }
 
+// OfflineChecker is a Connector that can find some misconfigurations without a connection.
+type OfflineChecker interface {
+	// Check returns the error that Open would return for the options and for the files that the URL names.
+	Check(opts OpenOptions) error
+}
+
+// NoSnapshots is a Connector whose store is known not to be a [Snapshotter], even before it is open.
+type NoSnapshots interface {
+	// HasNoSnapshots only marks the type.
+	HasNoSnapshots()
+}
+
 // ServerResolver is a NetworkConnector whose URL may name a DNS SRV record, which has no address of its own.
 type ServerResolver interface {
 	// ResolveServers is like Servers, but returns the targets of such a record. It may block for a few seconds.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"klatch/internal/access"
 	"klatch/internal/cli"
 	"klatch/internal/platform/atomicfile"
+	"klatch/internal/platform/userfile"
 	"klatch/internal/secret"
 )
 
@@ -145,7 +145,7 @@ func setTokenLine(text, line string) string {
 
 // readIfExists returns a file's contents with surrounding whitespace trimmed, or "" if it does not exist.
 func readIfExists(path string) (string, error) {
-	text, err := os.ReadFile(path)
+	text, err := userfile.Read(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
 	}

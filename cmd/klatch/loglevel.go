@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"net/url"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -21,12 +22,13 @@ or error. A restart restores the setting log.level.`,
 		Example: "  klatch log-level debug n2\n  klatch log-level info n2",
 		Args:    cli.Arguments(1, 2),
 	}, func(ctx context.Context, args []string) error {
-		if err := admin.CheckLogLevel(args[0]); err != nil {
+		level := strings.ToLower(args[0])
+		if err := admin.CheckLogLevel(level); err != nil {
 			return cli.Usagef("%w, as in klatch log-level debug n2", err)
 		}
 		path := "/v1/cluster/log-level?" + url.Values{"node": args[1:]}.Encode()
 		var change admin.LogLevelChange
-		text, err := client.Call(ctx, http.MethodPost, path, map[string]any{"level": args[0]}, &change)
+		text, err := client.Call(ctx, http.MethodPost, path, map[string]any{"level": level}, &change)
 		if err != nil {
 			return err
 		}

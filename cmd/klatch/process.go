@@ -18,8 +18,8 @@ import (
 // bypassProxyForPeers exempts all IP addresses from HTTPS_PROXY. The members of the embedded store dial each other by
 // IP address, and etcd takes its proxy from the environment. net/http reads the environment once, so call this before
 // the first request.
-func bypassProxyForPeers() error {
-	if cmp.Or(os.Getenv("HTTPS_PROXY"), os.Getenv("https_proxy")) == "" {
+func bypassProxyForPeers(cfg *config.Config) error {
+	if !cfg.Peered() || cmp.Or(os.Getenv("HTTPS_PROXY"), os.Getenv("https_proxy")) == "" {
 		return nil
 	}
 	return os.Setenv("NO_PROXY", cmp.Or(os.Getenv("NO_PROXY"), os.Getenv("no_proxy"))+",0.0.0.0/0,::/0")

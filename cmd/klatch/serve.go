@@ -53,10 +53,8 @@ Flags (--store.user) override environment variables (KLATCH_STORE_USER), which o
 				texts["gossip"] = cfg.Gossip
 				return cli.WriteConfig(schema(), cmd.OutOrStdout(), texts)
 			}
-			if cfg.Peered() {
-				if err := bypassProxyForPeers(); err != nil {
-					return err
-				}
+			if err := bypassProxyForPeers(&cfg); err != nil {
+				return err
 			}
 			limitMemory(&cfg)
 			signal.Ignore(syscall.SIGPIPE) // a closed log pipe must not kill the node

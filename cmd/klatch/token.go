@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"klatch/internal/access"
 	"klatch/internal/cli"
 	"klatch/internal/platform/atomicfile"
+	"klatch/internal/platform/userfile"
 	"klatch/internal/secret"
 )
 
@@ -97,9 +99,17 @@ A scope can be limited to a tenant, as in write:shop. admin:shop can change its 
 // appendToken appends a line to a token file, creating the file if necessary. If the result would be invalid, it
 // returns an error and leaves the file unchanged.
 func appendToken(path, line string) error {
-	known, err := os.ReadFile(path)
+	path, err := userfile.Path(path)
+	if err != nil {
+		return err
+	}
+	data, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
+	}
+	known, err := userfile.Decode(data)
+	if err != nil || !bytes.HasSuffix(data, known) { // the new line would be in another encoding than the rest
+		return fmt.Errorf("%s is in UTF-16: save it as UTF-8", path)
 	}
 	if len(known) > 0 && known[len(known)-1] != '\n' {
 		line = "\n" + line

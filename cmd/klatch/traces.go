@@ -51,6 +51,15 @@ func newTraces(ctx context.Context, node string, logger *zap.Logger) (*sdk.Trace
 	return sdk.NewTracerProvider(sdk.WithBatcher(exporter), sdk.WithResource(about)), nil
 }
 
+// checkTraces returns the error of newTraces. It makes no connection, because there are no spans to export.
+func checkTraces(ctx context.Context) error {
+	traces, err := newTraces(ctx, "", zap.NewNop())
+	if traces == nil {
+		return err
+	}
+	return traces.Shutdown(ctx)
+}
+
 // maxTraceFlush is how long a stopping node waits for the collector to accept its last spans. The exporter alone would
 // retry an unreachable collector for most of the time that a supervisor allows for the whole stop.
 const maxTraceFlush = 2 * time.Second

@@ -49,7 +49,7 @@ func TestParseTokens(t *testing.T) {
 		"\nshop secret read":             "line 2: the hash of shop",
 		"shop " + hash + "00 read":       "hexadecimal",
 		"shop " + hash + " root":         "metrics, read, write or admin",
-		"shop " + hash + " read,":        "scope",
+		"shop " + hash + " read,x":       "scope",
 		"shop " + hash + " read:":        "tenant",
 		"shop " + hash + " metrics:shop": "whole node",
 		"a/b " + hash + " read":          "name of a token",
@@ -134,5 +134,12 @@ func TestGuardKnowsClientCAByNameAndKey(t *testing.T) {
 		if got := g.trusts(chain); got != c.want {
 			t.Errorf("%s: trusts = %t, want %t", name, got, c.want)
 		}
+	}
+}
+
+func TestParseTokensAcceptsSpacesAndATrailingCommaInScopes(t *testing.T) {
+	all, err := ParseTokens([]byte("shop - read:blog, write:shop,"))
+	if err != nil || !all[0].Allows(Write, "shop") || !all[0].Allows(Read, "blog") || all[0].Allows(Write, "blog") {
+		t.Errorf("ParseTokens() = %v, %v; want read:blog and write:shop", all, err)
 	}
 }

@@ -10,6 +10,8 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+
+	"klatch/internal/setting"
 )
 
 // Token is an API credential. Only the hash of its secret is stored.
@@ -91,11 +93,11 @@ func ParseTokens(text []byte) (Tokens, error) {
 		if line == "" || strings.HasPrefix(line, "#") {
 			continue
 		}
-		fields := strings.Fields(line)
-		if len(fields) != 3 {
+		fields := setting.Split(line)
+		if len(fields) < 3 {
 			return nil, fmt.Errorf("line %d: use NAME HASH SCOPE,… as klatch token new prints it", number)
 		}
-		token, err := parseToken(fields[0], fields[1], fields[2])
+		token, err := parseToken(fields[0], fields[1], strings.Join(fields[2:], ","))
 		if err != nil {
 			return nil, fmt.Errorf("line %d: %w", number, err) // omit the line, which may contain a secret
 		}

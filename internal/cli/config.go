@@ -17,6 +17,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"klatch/internal/config"
+	"klatch/internal/platform/userfile"
 )
 
 const (
@@ -48,11 +49,11 @@ func ReadConfig(cmd *cobra.Command, schema config.Schema) (config.Config, error)
 
 // ReadConfigTexts is like ReadConfig, and also returns the raw values of the explicitly given settings.
 func ReadConfigTexts(cmd *cobra.Command, schema config.Schema) (config.Config, map[string]string, error) {
-	path, _ := cmd.Flags().GetString("config") // some commands have no such flag
+	typed, _ := cmd.Flags().GetString("config") // some commands have no such flag
+	path, unreadable := userfile.Path(typed)
 	var text []byte
-	var unreadable error
 	if path != "" {
-		text, unreadable = os.ReadFile(path)
+		text, unreadable = os.ReadFile(path) // the YAML decoder knows byte order marks
 	}
 	if unreadable != nil {
 		unreadable = fmt.Errorf("--config: %w", unreadable)

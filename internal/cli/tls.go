@@ -14,7 +14,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"klatch/internal/secret"
+	"klatch/internal/platform/userfile"
 )
 
 // caEnv is the environment variable that provides the default for --ca-file. The clients for applications read it too.
@@ -49,7 +49,7 @@ func (f *TLSFiles) Config() (*tls.Config, error) {
 	}
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
 	if path := f.caFile(); path != "" {
-		text, err := os.ReadFile(path)
+		text, err := userfile.Read(path)
 		if err != nil {
 			return nil, fmt.Errorf("--ca-file (%s): %w", caEnv, err)
 		}
@@ -59,11 +59,11 @@ func (f *TLSFiles) Config() (*tls.Config, error) {
 		}
 	}
 	if f.cert != "" {
-		cert, err := os.ReadFile(f.cert)
+		cert, err := userfile.Read(f.cert)
 		if err != nil {
 			return nil, fmt.Errorf("--cert-file: %w", err)
 		}
-		key, err := secret.ReadFile(f.key)
+		key, err := readSecret(f.key)
 		if err != nil {
 			return nil, fmt.Errorf("--key-file: %w", err)
 		}

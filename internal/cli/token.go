@@ -6,6 +6,7 @@ import (
 	"os"
 	"strings"
 
+	"klatch/internal/platform/userfile"
 	"klatch/internal/secret"
 )
 
@@ -18,7 +19,7 @@ func ReadToken(path string) (string, error) {
 	if path == "" {
 		return "", nil
 	}
-	text, err := secret.ReadFile(path)
+	text, err := readSecret(path)
 	if err != nil {
 		return "", fmt.Errorf("--token-file (%s): %w", TokenFileEnv, err)
 	}
@@ -27,4 +28,13 @@ func ReadToken(path string) (string, error) {
 		return "", fmt.Errorf("--token-file (%s): %s must hold one token and nothing else", TokenFileEnv, path)
 	}
 	return token, nil
+}
+
+// readSecret is like [secret.ReadFile] for a path as the user has typed it.
+func readSecret(typed string) ([]byte, error) {
+	path, err := userfile.Path(typed)
+	if err != nil {
+		return nil, err
+	}
+	return secret.ReadFile(path)
 }

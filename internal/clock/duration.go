@@ -4,28 +4,58 @@ import (
 	"fmt"
 	"math"
 	"regexp"
+	"strconv"
 	"strings"
 	"time"
 )
 
 const day = 24 * time.Hour
 
-// withDays splits a duration such as 1d12h into the number of days and the rest.
-var withDays = regexp.MustCompile(`^([0-9.]+)d([0-9].*)?$`)
+// term matches the first number of a duration, and its unit.
+var term = regexp.MustCompile(`^([0-9.]+)[\s\p{Zs}]*(\pL+)[\s\p{Zs}]*`)
 
-// ParseDuration parses a duration that a user wrote. In addition to the forms of [time.ParseDuration], it accepts a
-// leading, unsigned number of 24-hour days, as in 7d, 1.5d or 1d12h.
+// unitNames maps the names of the units to their lengths. Months and years have no fixed length.
+var unitNames = map[string]time.Duration{
+	"w": 7 * day, "week": 7 * day, "weeks": 7 * day,
+	"d": day, "day": day, "days": day,
+	"h": time.Hour, "hr": time.Hour, "hrs": time.Hour, "hour": time.Hour, "hours": time.Hour,
+	"m": time.Minute, "min": time.Minute, "mins": time.Minute, "minute": time.Minute, "minutes": time.Minute,
+	"s": time.Second, "sec": time.Second, "secs": time.Second, "second": time.Second, "seconds": time.Second,
+	"ms": time.Millisecond, "millisecond": time.Millisecond, "milliseconds": time.Millisecond,
+	"us": time.Microsecond, "µs": time.Microsecond, "ns": time.Nanosecond,
+}
+
+// ParseDuration parses a duration that a user wrote. In addition to the forms of [time.ParseDuration], it accepts
+// 24-hour days and weeks, spaces, and the names of units, as in 1.5d, 30 min or 1 day 12 hours. Such a duration has no
+// sign, and its largest unit comes first.
 func ParseDuration(text string) (time.Duration, error) {
-	parts := withDays.FindStringSubmatch(text)
-	if parts == nil {
-		return time.ParseDuration(text)
+	total, err := time.ParseDuration(text)
+	if err == nil || text == "" {
+		return total, err
 	}
-	daysAsHours, errDays := time.ParseDuration(parts[1] + "h")
-	rest, errRest := time.ParseDuration("0s" + parts[2])
-	if errDays != nil || errRest != nil || daysAsHours > (math.MaxInt64-rest)/24 {
-		return 0, fmt.Errorf("invalid duration %q", text)
+	previous := time.Duration(math.MaxInt64)
+	for rest := text; rest != ""; {
+		parts := term.FindStringSubmatch(rest)
+		if parts == nil || parts[2] == "M" { // systemd, for one, takes M for a month
+			return 0, fmt.Errorf("invalid duration %q", text)
+		}
+		unit := unitNames[strings.ToLower(parts[2])]
+		length, ok := multiply(parts[1], unit)
+		if !ok || unit >= previous || length > math.MaxInt64-total {
+			return 0, fmt.Errorf("invalid duration %q", text)
+		}
+		total += length
+		previous = unit
+		rest = rest[len(parts[0]):]
 	}
-	return 24*daysAsHours + rest, nil
+	return total, nil
+}
+
+// multiply returns a decimal number of units, or false if the number is malformed or too large, or the unit is zero.
+func multiply(number string, unit time.Duration) (time.Duration, bool) {
+	n, err := strconv.ParseFloat(number, 64)
+	length := math.Round(n * float64(unit))
+	return time.Duration(length), err == nil && unit != 0 && length < math.MaxInt64
 }
 
 var zeroUnits = strings.NewReplacer("h0m0s", "h", "m0s", "m")

@@ -27,6 +27,7 @@ import (
 	"klatch/internal/sessiondb"
 	"klatch/internal/sessiondb/rules"
 	"klatch/internal/sessionhttp"
+	"klatch/internal/setting"
 	"klatch/internal/tenant"
 	"klatch/store"
 )
@@ -165,6 +166,14 @@ func (c *Config) Problems() []error {
 	}
 	for _, section := range sectionsWith[Checker](c) {
 		all = append(all, section.Problems(c)...)
+	}
+	if err := cluster.CheckLabel(c.Cluster); err != nil {
+		all.addf("%s: %w", c.Ref("cluster"), err)
+	}
+	if c.Gossip != "" && c.Gossip != AutoGossip && c.Transport == nil && setting.IsAddress(c.Gossip) {
+		if err := cluster.CheckBind(c.Gossip); err != nil {
+			all.addf("%s: %w", c.Ref("gossip"), err)
+		}
 	}
 	taken := map[string]string{}
 	for _, l := range bound(append(c.ClientListeners(), Listener{Key: "gossip", Address: c.Gossip})) {

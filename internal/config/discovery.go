@@ -16,8 +16,11 @@ const AutoGossip = "auto"
 func gossipAddress(field *string) setting.Value {
 	return setting.ValueOf(field, "host:port with a port from 0 to 65535, such as 0.0.0.0:7946, or auto or off",
 		func(text string) (string, error) {
-			if text == "off" {
-				text = ""
+			if on, err := setting.ParseBool(text); err == nil && !on {
+				return "", nil
+			}
+			if strings.EqualFold(text, AutoGossip) {
+				return AutoGossip, nil
 			}
 			return text, nil
 		}, func(text string) bool { return text == AutoGossip || setting.IsAddress(text) })

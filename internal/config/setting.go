@@ -55,6 +55,7 @@ func (s Schema) Build(assign func(*Config) []error, texts map[string]string) (Co
 		}
 	}
 	given, on := map[string]string{}, map[string]bool{}
+	isDefault := map[string]bool{} // however it is spelled
 	for i, s := range settings {
 		if _, ok := texts[s.Key]; ok {
 			given[s.Key] = s.Text(texts)
@@ -67,6 +68,7 @@ func (s Schema) Build(assign func(*Config) []error, texts map[string]string) (Co
 		}
 		text := s.Text(given)
 		on[s.Key] = text != "" && text != "0"
+		isDefault[s.Key] = text == s.Default || (invalid[i] == nil && s.Format() == defaults[i])
 		if _, ok := given[s.Key]; ok && (s.PerTenant || s.MustAgree) {
 			config.given[s.Key] = text
 		}
@@ -88,7 +90,7 @@ func (s Schema) Build(assign func(*Config) []error, texts map[string]string) (Co
 			continue
 		}
 		config.inactive = append(config.inactive, s.Key)
-		if on[s.Key] && s.Text(given) != s.Default {
+		if on[s.Key] && !isDefault[s.Key] {
 			problems.addf("%s does nothing without %s: set that too, or leave out %[1]s",
 				config.Ref(s.Flag()), config.anyOf(s.Needs))
 		}

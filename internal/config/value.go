@@ -38,8 +38,20 @@ func isText(text string) bool { return text != "" }
 
 // patterns accepts request patterns.
 func patterns(field *sessionhttp.Patterns, parse func(...string) (sessionhttp.Patterns, error)) setting.Value {
-	return setting.List(field, "patterns of requests such as /cart/ or POST /order/{id}",
+	return setting.Phrases(field, "patterns of requests such as /cart/ or POST /order/{id}",
 		func(texts []string) (sessionhttp.Patterns, error) { return parse(texts...) })
+}
+
+// waivers accepts the values that [InsecureRisk] knows.
+func waivers(field *[]string) setting.Value {
+	const accepts = "http (no TLS), api (no tokens), or both: --insecure=http,api"
+	return setting.ListOf(field, accepts, func(text string) (string, error) {
+		text = strings.ToLower(text)
+		if InsecureRisk(text) == "" {
+			return "", errors.New("unknown protection")
+		}
+		return text, nil
+	})
 }
 
 // requestRate accepts a number of requests per second.

@@ -33,9 +33,9 @@ type Factory func() Module
 // Name returns the name of the module's package.
 func (f Factory) Name() string { return f().Name() }
 
-// Checker is a [Module] whose settings name files.
+// Checker is a [Module] whose settings name files, or depend on the store.
 type Checker interface {
-	// Check returns the problems with those files. It has no side effects. Nil errors are ignored.
+	// Check returns the problems that need no connection to find. It has no side effects. Nil errors are ignored.
 	Check(*config.Config) []error
 }
 

@@ -31,15 +31,12 @@ func loadSecrets(ctx context.Context, cfg *config.Config, logger *zap.Logger) ([
 	}
 	secrets, err := file.Load()
 	if errors.Is(err, fs.ErrNotExist) {
-		switch dir, _ := cfg.StoreDir(); {
+		switch {
 		case len(others) > 0 && cfg.Peered():
 			secrets, err = awaitSecretFile(ctx, file, others, logger)
 		case len(others) > 0:
 			secrets, err = awaitSecrets(ctx, file, cfg)
-		case cfg.Peered():
-			err = fmt.Errorf("%s does not exist: bootstrap a cluster with klatch init %s, or join one with %s",
-				file, dir, cfg.Ref("join"))
-		default:
+		case !cfg.Peered(): // klatch init makes that of an embedded store
 			secrets, err = makeSecret(file, path, logger)
 		}
 	}

@@ -90,7 +90,7 @@ func TestSecretIsAwaitedByEmbeddedStoreMember(t *testing.T) {
 	cfg, dir := valid(), filepath.Join(t.TempDir(), "klatch")
 	cfg.Store, cfg.Join, cfg.SecretFile = "cluster:"+dir, []string{"klatch.example:7946"}, filepath.Join(dir,
 		secret.FileName)
-	if problems := checkSecretFile(&cfg); problems != nil {
+	if _, problems := checkSecretFile(&cfg); problems != nil {
 		t.Fatal(problems)
 	}
 	core, logs := observer.New(zap.InfoLevel)

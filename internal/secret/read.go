@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"klatch/internal/platform"
+	"klatch/internal/platform/userfile"
 )
 
 // ErrExposed is returned for a secret file that other users can read.
@@ -20,7 +21,8 @@ var ErrExposed = errors.New("others can read it")
 const mountedSecrets = "/run/secrets/"
 
 // ReadFile reads a file that holds a credential, such as a token, password or private key. It returns ErrExposed if
-// other users can read the file; the error includes the command that fixes the mode.
+// other users can read the file; the error includes the command that fixes the mode. It returns the text as
+// [userfile.Decode] does.
 func ReadFile(path string) ([]byte, error) {
 	file, err := os.Open(path)
 	if err != nil {
@@ -34,7 +36,11 @@ func ReadFile(path string) ([]byte, error) {
 	if exposed(info) && !mounted(path) {
 		return nil, fmt.Errorf("%s: %w (mode %04o): chmod 600 %s", path, ErrExposed, info.Mode().Perm(), path)
 	}
-	return io.ReadAll(file)
+	data, err := io.ReadAll(file)
+	if err != nil {
+		return nil, err
+	}
+	return userfile.Decode(data)
 }
 
 // exposed reports whether anyone but the owner can read or modify a file. A root-owned file may be group-readable,

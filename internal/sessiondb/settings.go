@@ -23,7 +23,7 @@ const maxIndependent = 100
 func parseIndependent(patterns []string) ([]string, error) {
 	invalid := func(pattern string) bool {
 		prefix := strings.TrimSuffix(pattern, "*")
-		return prefix == "" || strings.Contains(prefix, "*") || strings.TrimSpace(pattern) != pattern
+		return prefix == "" || strings.Contains(prefix, "*")
 	}
 	if len(patterns) > maxIndependent || slices.ContainsFunc(patterns, invalid) {
 		return nil, errors.New("invalid pattern")
@@ -65,8 +65,8 @@ func (s *Settings) Table() []setting.Setting {
 			Help: "`mode` for the actions of one session, such as POSTs: " +
 				"on (they take turns) or off (they overlap, and one of two that conflict fails)"},
 		{Key: "session.independent", Default: "default", PerTenant: true, MustAgree: true,
-			Value: setting.List(&s.Independent, "up to 100 names or prefixes, such as default,lastSeen,hint.*",
-				parseIndependent),
+			Value: setting.Names(&s.Independent, "up to 100 names or prefixes, such as default,lastSeen,hint.*",
+				"end the name before it with *", parseIndependent),
 			Help: "`attributes` that never conflict, and must not decide access or prices: default,lastSeen,hint.*; " +
 				"default has the flash messages, return addresses and timestamps of well-known libraries"},
 		{Key: "session.locking", Default: "optimistic", PerTenant: true, MustAgree: true,
@@ -88,7 +88,7 @@ func (s *Settings) Table() []setting.Setting {
 // lifetime accepts a session timeout or "never".
 func lifetime(field *time.Duration) setting.Value {
 	v := setting.ValueOf(field, "a duration from 1s, such as 30m, or never", func(text string) (time.Duration, error) {
-		if text == "never" {
+		if strings.EqualFold(text, "never") {
 			return rules.Never, nil
 		}
 		return clock.ParseDuration(text)

@@ -52,6 +52,7 @@ func (s Setting) Flag() string { return cmp.Or(s.Short, s.Key) }
 type Value struct {
 	Bounds     string // the valid range, if any
 	IsList     bool   // a comma-separated list
+	HasSpaces  bool   // spaces and semicolons do not separate the elements of this list
 	IsSwitch   bool   // a boolean
 	IsListener bool   // a listen address, or empty for none
 	IsYAML     bool   // a YAML document, which the configuration file contains as a nested value
@@ -61,19 +62,15 @@ type Value struct {
 	Format func() string           // returns the canonical text of the field's current value, if it is not a list
 }
 
-// Clean trims whitespace from text, or from each element if it is a list.
+// Clean trims whitespace from text. It joins the elements of a list with plain commas, as Set expects them.
 func (v Value) Clean(text string) string {
 	if v.IsYAML && strings.TrimSpace(text) != "" {
 		return text // the first line's indentation is significant
 	}
-	if !v.IsList {
-		return strings.TrimSpace(text)
+	if v.IsList {
+		return v.cleanList(text)
 	}
-	values := strings.Split(text, ",")
-	for i := range values {
-		values[i] = strings.TrimSpace(values[i])
-	}
-	return strings.Join(values, ",")
+	return strings.TrimSpace(text)
 }
 
 // Text returns the setting's raw value in texts without surrounding whitespace, or its default if texts lacks the key.

@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"maps"
 	"net"
-	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"klatch/internal/clock"
+	"klatch/internal/platform/userfile"
 )
 
 // ValueOf returns a [Value] that parses text with parse, checks it with valid and stores it in field. accepts describes
@@ -21,6 +21,9 @@ func ValueOf[V any](field *V, accepts string, parse func(text string) (V, error)
 	return Value{
 		Set: func(text string) error {
 			v, err := parse(text)
+			if why, known := errors.AsType[cause](err); known {
+				return fmt.Errorf("%.200q: %w", text, why)
+			}
 			if err != nil || !valid(v) {
 				return fmt.Errorf("%.200q: use %s", text, accepts)
 			}
@@ -87,68 +90,54 @@ func IsAddress(text string) bool {
 	return text == "" || err == nil && notPort == nil
 }
 
-// List accepts a comma-separated list and passes all its elements to parse.
-func List[L any](field *L, accepts string, parse func(texts []string) (L, error)) Value {
-	v := ValueOf(field, accepts, func(text string) (L, error) {
-		if text == "" {
-			return parse(nil)
-		}
-		return parse(strings.Split(text, ","))
-	}, all)
-	v.IsList = true
-	return v
+// Path accepts the path of a file or directory, or an empty value; see [userfile.Path].
+func Path(field *string) Value { return ValueOf(field, "", parsePath, all) }
+
+func parsePath(text string) (string, error) {
+	path, err := userfile.Path(text)
+	if err != nil {
+		return "", cause(err.Error())
+	}
+	return path, nil
 }
 
 // errSyntax is returned by parsers that have no more specific error. ValueOf replaces it with the accepted syntax.
 var errSyntax = errors.New("invalid syntax")
 
-// ListOf accepts a comma-separated list and parses each element.
-func ListOf[E any](field *[]E, accepts string, parse func(text string) (E, error)) Value {
-	return List(field, accepts, func(texts []string) (elements []E, err error) {
-		for _, text := range texts {
-			element, err := parse(text)
-			if err != nil {
-				return nil, err
-			}
-			elements = append(elements, element)
-		}
-		return elements, nil
-	})
+// cause is a parser's error that says more than the accepted syntax would, so ValueOf reports it.
+type cause string
+
+// Error implements error.
+func (c cause) Error() string { return string(c) }
+
+// ParseBool parses true or false, also as yes, no, on, off, 1 or 0, in either case.
+func ParseBool(text string) (bool, error) {
+	switch text = strings.ToLower(text); text {
+	case "yes", "on":
+		return true, nil
+	case "no", "off":
+		return false, nil
+	}
+	return strconv.ParseBool(text)
 }
 
-// Words accepts a comma-separated list of valid strings.
-func Words(field *[]string, accepts string, valid func(text string) bool) Value {
-	return ListOf(field, accepts, func(text string) (string, error) {
-		if !valid(text) {
-			return "", errSyntax
-		}
-		return text, nil
-	})
-}
-
-// Networks accepts CIDR prefixes and IP addresses. An address is treated as a single-host prefix.
-func Networks(field *[]netip.Prefix) Value {
-	return ListOf(field, "addresses or networks such as 10.0.0.0/8", func(text string) (netip.Prefix, error) {
-		if address, err := netip.ParseAddr(text); err == nil {
-			return address.Prefix(address.BitLen())
-		}
-		return netip.ParsePrefix(text)
-	})
-}
-
-// Bool accepts true or false.
+// Bool accepts what [ParseBool] accepts.
 func Bool(field *bool) Value {
-	v := ValueOf(field, "true or false", strconv.ParseBool, all)
+	v := ValueOf(field, "true or false", ParseBool, all)
 	v.IsSwitch = true
 	return v
 }
 
-// Choice accepts the names in values.
+// Choice accepts the names in values, in either case. For on and off, it accepts what [ParseBool] does.
 func Choice[V comparable](field *V, values map[string]V) Value {
 	names := slices.Sorted(maps.Keys(values))
 	last := len(names) - 1
 	value := ValueOf(field, strings.Join(names[:last], ", ")+" or "+names[last], func(text string) (V, error) {
-		v, known := values[text]
+		name := strings.ToLower(text)
+		if on, err := ParseBool(name); err == nil {
+			name = map[bool]string{true: "on", false: "off"}[on]
+		}
+		v, known := values[name]
 		if !known {
 			return v, errSyntax
 		}
@@ -196,34 +185,4 @@ func Number(field *int, least, most int) Value {
 // Duration accepts a duration from least to most.
 func Duration(field *time.Duration, least, most time.Duration) Value {
 	return bounded(field, "a duration such as 90s", least, most, clock.ParseDuration, clock.FormatDuration)
-}
-
-// units lists the size suffixes, largest first.
-var units = []struct {
-	name  string
-	bytes int64
-}{{"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10}}
-
-// Size accepts a number of bytes, with or without a unit.
-func Size[N integer](field *N, least, most N) Value {
-	return bounded(field, "bytes, such as 1048576 or 1MiB,", least, most, func(text string) (N, error) {
-		unit := int64(1)
-		for _, u := range units {
-			if number, found := strings.CutSuffix(text, u.name); found {
-				text, unit = number, u.bytes
-			}
-		}
-		n, err := strconv.ParseInt(text, 10, 64)
-		if err == nil && (n < 0 || n > Unbounded/unit) {
-			err = errSyntax
-		}
-		return N(n * unit), err
-	}, func(n N) string {
-		for _, u := range units {
-			if int64(n) >= u.bytes && int64(n)%u.bytes == 0 {
-				return strconv.FormatInt(int64(n)/u.bytes, 10) + u.name
-			}
-		}
-		return strconv.FormatInt(int64(n), 10)
-	})
 }

@@ -33,6 +33,7 @@ type backups struct {
 }
 
 var _ interface {
+	module.Checker
 	module.Server
 	module.Router
 	module.MetricsWriter
@@ -51,6 +52,20 @@ func (*backups) Commands(schema config.Schema) []*cobra.Command {
 	return []*cobra.Command{group}
 }
 
+// Check implements module.Checker.
+func (*backups) Check(c *config.Config) []error {
+	connector, _ := store.Parse(c.Store) // package config reports the error
+	if _, lacks := connector.(store.NoSnapshots); lacks && config.Of[settings](c).dir != "" {
+		return []error{noSnapshots(c)}
+	}
+	return nil
+}
+
+func noSnapshots(c *config.Config) error {
+	return fmt.Errorf("%s: %s has no snapshots: leave out %[1]s, and use the backup tools of the database",
+		c.Ref("backup.dir"), store.Redact(c.Store))
+}
+
 // Start implements module.Module.
 func (b *backups) Start(h *module.Host) error {
 	b.host = h
@@ -60,8 +75,7 @@ func (b *backups) Start(h *module.Host) error {
 		return nil
 	}
 	if _, ok := h.Driver.(store.Snapshotter); !ok {
-		return fmt.Errorf("%w: %s: %s has no snapshots: leave out %[2]s, and use the backup tools of the database",
-			config.ErrInvalid, h.Config.Ref("backup.dir"), store.Redact(h.Config.Store))
+		return config.Invalid(noSnapshots(h.Config))
 	}
 	b.schedule = &archive.Schedule{
 		Dir: s.dir, Cluster: h.Config.Cluster, Every: s.every, Keep: s.keep,

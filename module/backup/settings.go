@@ -17,7 +17,7 @@ type settings struct {
 func (s *settings) Groups() []setting.Group {
 	const year = 365 * 24 * time.Hour
 	return []setting.Group{{Topic: "backups", Title: "Scheduled backups", Settings: []setting.Setting{
-		{Key: "backup.dir", Value: setting.Text(&s.dir),
+		{Key: "backup.dir", Value: setting.Path(&s.dir),
 			Help: "`directory` for scheduled backups; nodes may share one"},
 		{Key: "backup.every", Default: "24h", Needs: []string{"backup.dir"},
 			Value: setting.Duration(&s.every, time.Second, year),

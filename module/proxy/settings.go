@@ -89,7 +89,7 @@ func (s *settings) Groups() []setting.Group {
 			{Key: "cache.max-object-bytes", Default: "8MiB", Needs: proxy,
 				Value: setting.Size(&cache.MaxObjectBytes, 1, 1<<30),
 				Help:  "maximum size of a cached response, in `bytes`; larger ones are passed through"},
-			{Key: "cache.disk", Needs: proxy, Value: setting.Text(&cache.Disk),
+			{Key: "cache.disk", Needs: proxy, Value: setting.Path(&cache.Disk),
 				Help: "`directory` of the disk cache, which persists across restarts"},
 			{Key: "cache.disk-bytes", Default: "1GiB", Needs: []string{"cache.disk"},
 				Value: setting.Size(&cache.DiskBytes, 1<<20, setting.Unbounded),
@@ -105,13 +105,13 @@ func (s *settings) Groups() []setting.Group {
 		{Topic: "couchdb", Title: "CouchDB change feed", Settings: []setting.Setting{
 			{Key: "changes.feed", PerTenant: true, NotInherited: true, Value: setting.Parsed(&changes.Feed, parseFeed),
 				Help: "`URL` of the CouchDB database whose changes purge cached responses"},
-			{Key: "changes.credentials-file", Value: setting.Text(&changes.CredentialsFile),
+			{Key: "changes.credentials-file", Value: setting.Path(&changes.CredentialsFile),
 				Help: "`file` with a line per database server: http://127.0.0.1:5984 USER:PASSWORD"},
 			{Key: "changes.match", PerTenant: true, Needs: feed, NotInherited: true, MustAgree: true,
 				Value: setting.Text(&changes.Match),
 				Help:  "regular `expression` that selects document IDs; the templates can use its groups"},
 			{Key: "changes.urls", PerTenant: true, Needs: feed, NotInherited: true, MustAgree: true,
-				Value: setting.Words(&changes.URLs, "paths such as /shop/$0", func(u string) bool { return u != "" }),
+				Value: setting.Phrases(&changes.URLs, "paths such as /shop/$0", setting.EachValid(isOnePath)),
 				Help:  "`templates` of the paths to purge for a document (default: /DATABASE/$0)"},
 			{Key: "changes.user", PerTenant: true, Needs: feed, NotInherited: true, MustAgree: true,
 				Value: setting.Text(&changes.User),
@@ -198,7 +198,13 @@ func (c *feedSettings) Mapping() (*changefeed.Mapping, error) {
 func originList(field **origins.List) setting.Value {
 	v := setting.Parsed(field, func(text string) (*origins.List, error) { return origins.Parse(text) })
 	v.IsList = true
+	v.HasSpaces = true // the path of a socket may have them
 	return v
+}
+
+// isOnePath reports whether text is neither empty nor a list without commas, such as "/a/$0 /b/$0".
+func isOnePath(text string) bool {
+	return text != "" && !strings.ContainsAny(text, " \t") && !strings.Contains(text, ";/")
 }
 
 // requestTarget accepts a path with an optional query, or an empty value.

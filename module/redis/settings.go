@@ -37,8 +37,9 @@ func (s *settings) Groups() []setting.Group {
 			Help: "`policy` at that limit: noeviction (writes fail with OOM), allkeys-lru, volatile-lru or " +
 				"volatile-ttl"},
 		{Key: "redis.protected", Default: protectedKeys, MustAgree: true,
-			Value: setting.Words(&s.protected, "patterns of keys", func(text string) bool { return text != "" }),
-			Help:  "`patterns` of session and lock keys: never evicted, and counted against --quota.sessions"},
+			Value: setting.Names(&s.protected, "patterns of keys", "write ?",
+				setting.EachValid(func(text string) bool { return text != "" })),
+			Help: "`patterns` of session and lock keys: never evicted, and counted against --quota.sessions"},
 	}}}
 }
 

@@ -6,10 +6,11 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"os"
 	"sync/atomic"
 
 	"github.com/couchbase/gocb/v2"
+
+	"klatch/internal/platform/userfile"
 )
 
 // authenticator gives gocb the current password or client certificate for each connection. It withholds a password
@@ -65,7 +66,7 @@ func (o Options) readCertificate() (*tls.Certificate, error) {
 	if o.CertFile == "" {
 		return &tls.Certificate{}, nil
 	}
-	certificate, err := tls.LoadX509KeyPair(o.CertFile, o.KeyFile)
+	certificate, err := userfile.ReadKeyPair(o.CertFile, o.KeyFile)
 	if err != nil {
 		return nil, fmt.Errorf("cert-file and key-file: %w", err)
 	}
@@ -82,7 +83,7 @@ func (o Options) readRoots() (*x509.CertPool, error) {
 		roots.AppendCertsFromPEM([]byte(cmp.Or(o.CapellaCA, capellaCA)))
 		return roots, nil
 	}
-	pem, err := os.ReadFile(o.CAFile)
+	pem, err := userfile.Read(o.CAFile)
 	if err != nil {
 		return nil, fmt.Errorf("ca-file: %w", err)
 	}

@@ -19,20 +19,45 @@ func parse(url string) (store.Connector, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := options.complete().checkURL(); err != nil {
+		return nil, err
+	}
 	return connector{options}, nil
 }
 
 // connector opens a store with the options parsed from a URL.
 type connector struct{ Options }
 
-// Open implements store.Connector.
-func (c connector) Open(ctx context.Context, opts store.OpenOptions) (store.Conn, error) {
+var _ interface {
+	store.OfflineChecker
+	store.NoSnapshots
+} = connector{}
+
+// with returns the options of the URL and those of the node.
+func (c connector) with(opts store.OpenOptions) Options {
 	options := c.Options
 	options.User = opts.User
 	options.Password = opts.Password
 	options.Logger = opts.Logger
 	options.Clocks = opts.Clocks
-	opened, err := Open(ctx, options)
+	return options
+}
+
+// Check implements store.OfflineChecker.
+func (c connector) Check(opts store.OpenOptions) error {
+	options, err := c.with(opts).withDefaults()
+	if err == nil {
+		_, err = options.readTLSConfig()
+	}
+	return err
+}
+
+// HasNoSnapshots implements store.NoSnapshots.
+func (connector) HasNoSnapshots() {}
+
+// Open implements store.Connector.
+func (c connector) Open(ctx context.Context, opts store.OpenOptions) (store.Conn, error) {
+	opened, err := Open(ctx, c.with(opts))
 	if err != nil {
 		return nil, err // avoid returning a typed nil *Store as a non-nil Conn
 	}

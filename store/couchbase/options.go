@@ -111,7 +111,19 @@ func (o Options) scheme() string {
 const whereCredentials = "set KLATCH_STORE_USER, and KLATCH_STORE_PASSWORD or KLATCH_STORE_PASSWORD_FILE; " +
 	"in a Go program set klatch.Config.Store to couchbase://USER:PASSWORD@HOST/BUCKET"
 
+// withDefaults applies the defaults, and validates all options.
 func (o Options) withDefaults() (Options, error) {
+	o = o.complete()
+	if err := o.checkURL(); err != nil {
+		return o, err
+	}
+	if err := o.checkCredentials(); err != nil {
+		return o, fmt.Errorf("%w: couchbase: %w", store.ErrInvalid, err)
+	}
+	return o, nil
+}
+
+func (o Options) complete() Options {
 	o.Scope = cmp.Or(o.Scope, DefaultName)
 	o.Collection = cmp.Or(o.Collection, DefaultName)
 	o.Durability = cmp.Or(o.Durability, Full)
@@ -120,10 +132,11 @@ func (o Options) withDefaults() (Options, error) {
 	o.ConnectTimeout = cmp.Or(o.ConnectTimeout, 5*time.Second)
 	o.StartWait = cmp.Or(o.StartWait, 2*time.Second)
 	o.Logger = cmp.Or(o.Logger, zap.NewNop())
-	return o, o.validate()
+	return o
 }
 
-func (o Options) validate() error {
+// checkURL validates the options that a URL sets.
+func (o Options) checkURL() error {
 	refuse := func(format string, args ...any) error {
 		return fmt.Errorf("%w: couchbase: "+format, append([]any{store.ErrInvalid}, args...)...)
 	}
@@ -154,9 +167,6 @@ func (o Options) validate() error {
 		return refuse("durable-timeout %s: use at least %s, the client's minimum",
 			o.DurableTimeout, durableFloor)
 	}
-	if err := o.checkCredentials(); err != nil {
-		return refuse("%w", err)
-	}
 	return nil
 }
 
@@ -183,6 +193,9 @@ func checkHost(host string) error {
 		name = h
 		if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
 			return fmt.Errorf("host %q: the port must be a number from 1 to 65535", host)
+		}
+		if port == "8091" || port == "18091" {
+			return fmt.Errorf("host %q: that is the port of the web console: leave it out; %s", host, portAdvice)
 		}
 	} else if strings.Contains(strings.Trim(host, "[]"), ":") && net.ParseIP(strings.Trim(host, "[]")) == nil {
 		return fmt.Errorf("host %q: use HOST or HOST:PORT, with brackets around an IPv6 address", host)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"klatch/internal/clock"
+	"klatch/internal/setting"
 	"klatch/store"
 )
 
@@ -18,7 +19,7 @@ func (o *Options) parameters() map[string]any {
 	return map[string]any{
 		"scope":           &o.Scope,
 		"collection":      &o.Collection,
-		"durability":      (*string)(&o.Durability),
+		"durability":      &o.Durability,
 		"ca-file":         &o.CAFile,
 		"cert-file":       &o.CertFile,
 		"key-file":        &o.KeyFile,
@@ -50,7 +51,7 @@ func ParseURL(text string) (Options, error) {
 	if err != nil {
 		return refuse("bucket: %w", err)
 	}
-	o := Options{TLS: scheme == "couchbases", Hosts: strings.Split(hosts, ","), Bucket: bucket}
+	o := Options{TLS: scheme == "couchbases", Hosts: setting.Split(hosts), Bucket: bucket}
 	if bucket == "" {
 		return refuse("the URL names no bucket: use %s://%s/BUCKET", scheme, hosts)
 	}
@@ -82,6 +83,8 @@ func parseOption(option any, text string) (err error) {
 	switch to := option.(type) {
 	case *string:
 		*to = text
+	case *Durability:
+		*to = Durability(strings.ToLower(text))
 	case *time.Duration:
 		if *to, err = clock.ParseDuration(text); err != nil || *to <= 0 {
 			return errors.New("use a duration above zero, such as 500ms")

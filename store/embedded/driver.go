@@ -9,7 +9,7 @@ import (
 )
 
 func init() {
-	remote.RegisterOpener(func(
+	remote.RegisterOpener(checkNode, func(
 		ctx context.Context, dir string, p *embedding.Peering, opts store.OpenOptions,
 	) (store.Conn, error) {
 		opened, err := open(ctx, dir, p, opts)

@@ -79,33 +79,38 @@ func newStore(dir string, peering *embedding.Peering, opts store.OpenOptions) *n
 	}
 }
 
+// checkNode returns an error if a node cannot start in dir. It changes nothing.
+func checkNode(dir string, p *embedding.Peering) error {
+	if err := checkReadable(dir); err != nil {
+		return err
+	}
+	if !hasMember(dir) && exists(recoveringDir(dir)) {
+		return fmt.Errorf("%w: the recovery of %s is incomplete: run klatch store recover %[2]s again",
+			store.ErrInvalid, dir)
+	}
+	if !hasMember(dir) && !isMarked(dir) && len(p.Seeds) == 0 && !lostWAL(dir) && !knowsOthers(dir, p.Address) {
+		if exists(filepath.Join(dir, remote.MembersFile)) {
+			return fmt.Errorf("%w: %s has lost its data: put it back, or join the other nodes with --join "+
+				"(in Go, Config.Join); %s", store.ErrInvalid, dir, adviseEmpty(dir))
+		}
+		return fmt.Errorf("%w: %s has no cluster: bootstrap one with klatch init %[2]s, "+
+			"or join one with --join (in Go, Config.Join)", store.ErrInvalid, dir)
+	}
+	if err := checkVoters(dir, p); err != nil {
+		return err
+	}
+	return checkCopyMarker(dir, p.Secrets())
+}
+
 func open(ctx context.Context, dir string, p *embedding.Peering, opts store.OpenOptions) (*nodeStore, error) {
 	if p == nil {
 		return openForCommand(ctx, dir, opts)
 	}
-	if err := checkReadable(dir); err != nil {
+	if err := checkNode(dir, p); err != nil {
 		return nil, err
-	}
-	if !hasMember(dir) && exists(recoveringDir(dir)) {
-		return nil, fmt.Errorf("%w: the recovery of %s is incomplete: run klatch store recover %[2]s again",
-			store.ErrInvalid, dir)
 	}
 	noWAL := lostWAL(dir)
 	used := exists(filepath.Join(dir, remote.MembersFile))
-	if !hasMember(dir) && !isMarked(dir) && len(p.Seeds) == 0 && !noWAL && !knowsOthers(dir, p.Address) {
-		if used {
-			return nil, fmt.Errorf("%w: %s has lost its data: put it back, or join the other nodes with --join "+
-				"(in Go, Config.Join); %s", store.ErrInvalid, dir, adviseEmpty(dir))
-		}
-		return nil, fmt.Errorf("%w: %s has no cluster: bootstrap one with klatch init %[2]s, "+
-			"or join one with --join (in Go, Config.Join)", store.ErrInvalid, dir)
-	}
-	if err := checkVoters(dir, p); err != nil {
-		return nil, err
-	}
-	if err := checkCopyMarker(dir, p.Secrets()); err != nil {
-		return nil, err
-	}
 	s := newStore(dir, p, opts)
 	if err := s.loadClusterID(); err != nil {
 		return nil, errors.Join(err, s.Store.Close())

@@ -46,6 +46,9 @@ type Peering struct {
 // Connector is the connector of the embedded store. Its Open method is for commands.
 type Connector interface {
 	store.Connector
+	// CheckNode returns the error that OpenNode would return for the state of the directory. It changes nothing, and
+	// needs neither Listener nor Address.
+	CheckNode(peering *Peering) error
 	// OpenNode is like Open, for a node.
 	OpenNode(ctx context.Context, peering *Peering, opts store.OpenOptions) (store.Conn, error)
 }

@@ -49,6 +49,9 @@ var _ store.Describer = (*remote)(nil)
 
 // Open implements store.Connector. It succeeds even if etcd is unreachable; the store then connects in the background.
 func (a *address) Open(ctx context.Context, opts store.OpenOptions) (store.Conn, error) {
+	if err := a.Check(opts); err != nil {
+		return nil, err
+	}
 	secured, err := a.tls()
 	if err != nil {
 		return nil, err
@@ -62,9 +65,6 @@ func (a *address) Open(ctx context.Context, opts store.OpenOptions) (store.Conn,
 		MaxCallSendMsgSize:   store.MaxValueBytes + 1<<20,
 		// Suppress warnings: the store retries failed requests and returns the last error.
 		Logger: logger.Named("etcd").WithOptions(zap.IncreaseLevel(zapcore.ErrorLevel)),
-	}
-	if (opts.User == "") != (config.Password == "") {
-		return nil, fmt.Errorf("%w: only one of user and password is given: %s", store.ErrInvalid, whereCredentials)
 	}
 	r := &remote{address: a, Store: New(Options{
 		Prefix: a.prefix + "/", Now: opts.Now, Clocks: opts.Clocks, Logger: logger,

@@ -7,9 +7,10 @@ import (
 	"fmt"
 	"net"
 	"net/url"
-	"os"
 	"strings"
 
+	"klatch/internal/platform/userfile"
+	"klatch/internal/setting"
 	"klatch/store"
 )
 
@@ -44,14 +45,17 @@ func parseURL(text string) (store.Connector, error) {
 	rest, query, _ := strings.Cut(rest, "?")
 	hosts, prefix, _ := strings.Cut(rest, "/")
 	a := &address{scheme: scheme, prefix: cmp.Or(strings.TrimSuffix(prefix, "/"), defaultPrefix)}
-	for host := range strings.SplitSeq(hosts, ",") {
+	for _, host := range setting.Split(hosts) {
 		if _, _, err := net.SplitHostPort(host); err != nil {
 			host = net.JoinHostPort(strings.Trim(host, "[]"), "2379")
 		}
-		if name, port, err := net.SplitHostPort(host); err != nil || name == "" || port == "" {
+		if !setting.IsAddress(host) || strings.HasPrefix(host, ":") {
 			return refuse("host %q: use HOST or HOST:PORT", host)
 		}
 		a.hosts = append(a.hosts, host)
+	}
+	if len(a.hosts) == 0 {
+		return refuse("the URL has no host: use HOST or HOST:PORT")
 	}
 	values, err := url.ParseQuery(query)
 	if err != nil {
@@ -83,6 +87,15 @@ func (a *address) String() string {
 // Servers implements store.NetworkConnector.
 func (a *address) Servers() []string { return a.hosts }
 
+// Check implements store.OfflineChecker.
+func (a *address) Check(opts store.OpenOptions) error {
+	if (opts.User == "") != (opts.Password.Current() == "") {
+		return fmt.Errorf("%w: only one of user and password is given: %s", store.ErrInvalid, whereCredentials)
+	}
+	_, err := a.tls()
+	return err
+}
+
 // tls returns the TLS configuration, or nil if TLS is off.
 func (a *address) tls() (*tls.Config, error) {
 	if a.scheme != "etcds" {
@@ -90,7 +103,7 @@ func (a *address) tls() (*tls.Config, error) {
 	}
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
 	if a.cacert != "" {
-		text, err := os.ReadFile(a.cacert)
+		text, err := userfile.Read(a.cacert)
 		if err != nil {
 			return nil, fmt.Errorf("%w: cacert: %w", store.ErrInvalid, err)
 		}
@@ -100,7 +113,7 @@ func (a *address) tls() (*tls.Config, error) {
 		}
 	}
 	if a.cert != "" {
-		pair, err := tls.LoadX509KeyPair(a.cert, a.key)
+		pair, err := userfile.ReadKeyPair(a.cert, a.key)
 		if err != nil {
 			return nil, fmt.Errorf("%w: cert, key: %w", store.ErrInvalid, err)
 		}

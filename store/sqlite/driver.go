@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"klatch/internal/platform/userfile"
 	"klatch/store"
 )
 
@@ -20,6 +21,10 @@ func parse(url string) (store.Connector, error) {
 	if path == "" || strings.ContainsAny(path, "?#") {
 		return nil, fmt.Errorf("%w: use sqlite:PATH without parameters, such as sqlite:klatch-data/klatch.db",
 			store.ErrInvalid)
+	}
+	path, err := userfile.Path(path)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", store.ErrInvalid, err)
 	}
 	return connector(path), nil
 }

@@ -10,9 +10,10 @@ import (
 	"crypto/x509/pkix"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"time"
+
+	"klatch/internal/platform/userfile"
 )
 
 const (
@@ -67,7 +68,7 @@ func openAuthority(opts Options) (*authority, error) {
 	}
 	// A mistyped directory must not start a second CA, whose certificates no client trusts.
 	copyPath := filepath.Join(opts.CertsDir, caName+".pem")
-	copied, err := readPEM(copyPath, os.ReadFile, x509.ParseCertificate)
+	copied, err := readPEM(copyPath, userfile.Read, x509.ParseCertificate)
 	if err != nil {
 		return nil, err
 	}

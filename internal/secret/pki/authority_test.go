@@ -116,7 +116,7 @@ func verify(t *testing.T, ca []byte, list string, now time.Time) {
 
 func TestParseSubjectRejectsInvalidNames(t *testing.T) {
 	for _, list := range []string{
-		"", "web1,", "CA", "../web1", "web_1", "web1:7070", "https://web1", "web1, web2", "-a", "a..b", "10.0.0.256",
+		"", ",", "CA", "../web1", "web_1", "web1:7070", "https://web1", "web1, web_2", "-a", "a..b", "10.0.0.256",
 	} {
 		if _, err := ParseSubject(list); err == nil {
 			t.Errorf("ParseSubject(%q) = nil, want an error", list)

@@ -9,10 +9,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 
 	"klatch/internal/platform/atomicfile"
+	"klatch/internal/platform/userfile"
 	"klatch/internal/secret"
 )
 
@@ -27,7 +27,7 @@ type pair struct {
 func readPair(dir, name string) (*pair, error) {
 	p := &pair{certPath: filepath.Join(dir, name+".pem"), keyPath: filepath.Join(dir, name+".key")}
 	var err error
-	if p.cert, err = readPEM(p.certPath, os.ReadFile, x509.ParseCertificate); err != nil {
+	if p.cert, err = readPEM(p.certPath, userfile.Read, x509.ParseCertificate); err != nil {
 		return nil, err
 	}
 	if p.key, err = readPEM(p.keyPath, secret.ReadFile, parseKey); err != nil {

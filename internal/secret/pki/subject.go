@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"klatch/internal/setting"
 )
 
 // Subject holds the names for which a certificate is valid.
@@ -24,7 +26,10 @@ var hostName = regexp.MustCompile(`^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\.)*([0-9
 // ParseSubject parses a comma-separated list of host names and IP addresses. It adds those of the loopback interface,
 // for the commands that run beside a node. They come last, because clients that discover a node verify its first name.
 func ParseSubject(list string) (Subject, error) {
-	given := strings.Split(list, ",")
+	given := setting.Split(list)
+	if len(given) == 0 {
+		return Subject{}, fmt.Errorf("%q is neither an IP address nor a host name", list)
+	}
 	s := Subject{Name: given[0], given: given}
 	if strings.EqualFold(s.Name, caName) {
 		return Subject{}, fmt.Errorf("%s.pem is the CA's certificate: put another name first", caName)

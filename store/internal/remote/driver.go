@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"klatch/internal/platform/userfile"
 	"klatch/store"
 	"klatch/store/embedding"
 )
@@ -17,12 +18,24 @@ type Opener func(ctx context.Context, dir string, p *embedding.Peering, opts sto
 // open is the Opener of cluster:DIR in this program. It changes only during package initialization.
 var open Opener = OpenClient
 
+// Checker returns the error of its Opener for the state of dir, and changes nothing.
+type Checker func(dir string, p *embedding.Peering) error
+
+// check belongs to open. It is nil for OpenClient, which only Go programs use.
+var check Checker
+
 // RegisterOpener replaces the client-only Opener with one that may hold data. Only package embedded calls it, from
 // init.
-func RegisterOpener(opener Opener) { open = opener }
+func RegisterOpener(checker Checker, opener Opener) {
+	check = checker
+	open = opener
+}
 
 func parse(url string) (store.Connector, error) {
-	dir := strings.TrimPrefix(url, "cluster:")
+	dir, err := userfile.Path(strings.TrimPrefix(url, "cluster:"))
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", store.ErrInvalid, err)
+	}
 	if dir == "" {
 		return nil, fmt.Errorf("%w: cluster: needs a directory, such as cluster:/var/lib/klatch", store.ErrInvalid)
 	}
@@ -45,6 +58,14 @@ func (c connector) String() string { return "cluster:" + c.dir }
 // Open implements store.Connector.
 func (c connector) Open(ctx context.Context, opts store.OpenOptions) (store.Conn, error) {
 	return open(ctx, c.dir, nil, opts)
+}
+
+// CheckNode implements embedding.Connector.
+func (c connector) CheckNode(p *embedding.Peering) error {
+	if check == nil {
+		return nil
+	}
+	return check(c.dir, p)
 }
 
 // OpenNode implements embedding.Connector.

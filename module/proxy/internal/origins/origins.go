@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/url"
 	"path"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -68,18 +69,15 @@ func Parse(texts ...string) (*List, error) {
 	return &l, nil
 }
 
-// split separates URLs at commas. A comma that is not followed by a scheme belongs to a path.
+// nextURL matches a separator, and the scheme that follows it. Without a scheme, a comma or a space belongs to a path.
+var nextURL = regexp.MustCompile(`[\s,;]+(\w+://|` + Unix + `:)`)
+
+// split returns the URLs in lists.
 func split(texts []string) (urls []string) {
 	for _, text := range texts {
-		if strings.TrimSpace(text) == "" {
-			continue
-		}
-		for i, part := range strings.Split(text, ",") {
-			part = strings.TrimSpace(part)
-			if i == 0 || strings.Contains(part, "://") || strings.HasPrefix(part, Unix+":") {
-				urls = append(urls, part)
-			} else {
-				urls[len(urls)-1] += "," + part
+		for line := range strings.Lines(nextURL.ReplaceAllString(text, "\n$1")) {
+			if line = strings.TrimSpace(line); line != "" {
+				urls = append(urls, line)
 			}
 		}
 	}

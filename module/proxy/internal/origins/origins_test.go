@@ -17,6 +17,7 @@ func TestParse(t *testing.T) {
 		{[]string{"http://a"}, "http://a", 1},
 		{[]string{"http://a:1, https://b", "unix:///run/c.sock"}, "http://a:1,https://b,unix:/run/c.sock", 3},
 		{[]string{"http://a/app/", "http://[::1]:2/app"}, "http://a/app/,http://[::1]:2/app", 2},
+		{[]string{",http://a/ http://b/;http://c/"}, "http://a/,http://b/,http://c/", 3},
 		{[]string{"http://a/x,y"}, "http://a/x,y", 1}, // valid before the setting became a list
 		{[]string{"http://a/x,y,http://b/x,y"}, "http://a/x,y,http://b/x,y", 2},
 	} {
@@ -37,7 +38,7 @@ func TestParseRejects(t *testing.T) {
 	}
 	for _, text := range []string{
 		"a:3000", "http://", "ftp://a", "http://ann:secret@a", "http://a?secret", "http://a:65536", "http://a,b:3000",
-		"http://a,", ",http://a", "http://a,http://a", "http://a/x,http://b/y", "http://a/x,unix:/run/b.sock",
+		"http://a,", ",", "http://a,http://a", "http://a/x,http://b/y", "http://a/x,unix:/run/b.sock",
 		"http://unix:/run/b.sock", "http://unix:/run/b.sock:/app/",
 		"unix:b.sock", "unix://run/b.sock", "unix:/", strings.Join(many, ","),
 	} {

@@ -44,7 +44,7 @@ var invalidLists = map[string]string{
 	`[{ttl: 60}]`:                                         "rule 1: ttl: use whole seconds",
 	`[{ttl: 1500ms}]`:                                     "rule 1: ttl: use whole seconds",
 	`[{max-ttl: 366d}]`:                                   "rule 1: max-ttl: use whole seconds",
-	`[{bypass: yes}]`:                                     "rule 1: bypass: use true or false",
+	`[{bypass: maybe}]`:                                   "rule 1: bypass: use true or false",
 	`[{match: {path: /a}}]`:                               "rule 1: add an action",
 	`[{match: {}, bypass: true}]`:                         "rule 1: match: give one or more fields",
 	`[{match: {path: []}, bypass: true}]`:                 "rule 1: match: path: give at least one value",

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"klatch/internal/clock"
+	"klatch/internal/setting"
 	"klatch/module/proxy/internal/httpcache"
 )
 
@@ -87,11 +88,12 @@ func listOrNone(into *[]string, valid check) parser {
 
 func boolean(into **bool) parser {
 	return func(node *yaml.Node) error {
-		value, _ := scalar(node)
-		if value != "true" && value != "false" {
+		written, _ := scalar(node)
+		value, err := setting.ParseBool(written)
+		if err != nil {
 			return errors.New("use true or false")
 		}
-		*into = new(value == "true")
+		*into = &value
 		return nil
 	}
 }
