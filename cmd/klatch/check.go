@@ -22,9 +22,9 @@ func newCheckConfig() *cobra.Command {
 	return cli.AddAllSettings(schema(), &cobra.Command{
 		Use:   "config",
 		Short: "Validate a node's configuration without starting it",
-		Long: `Validate the settings of a node, the store's URL and credentials, and the files that they name. Run it with
-the flags, environment, user and working directory of klatch serve. The command lists all errors and then exits with
-status 2. It does not open the store or any port.`,
+		Long: `Validate the settings of a node, the store's URL and credentials, and the files that they name.
+Run it with the flags, environment, user and working directory of klatch serve.
+The command lists all errors and then exits with status 2. It does not open the store or any port.`,
 		Example: `  klatch check config --config /etc/klatch.yaml
   KLATCH_ADMIN=0.0.0.0:7071 klatch check config --api-tokens tokens`,
 		Args: cli.NoArguments,

@@ -66,15 +66,16 @@ A Go program reads only klatch.Config, whose Settings field takes these names.
 |---|---|---|
 | Duration | 90s, 30 min, 1h 30m, 7 days | 30, which has no unit; 1M, which may be a month |
 | Size | 1048576, 1MiB, 1.5 GiB, 512Mi | 1GB and 1G, which may count in steps of 1000 or of 1024 |
-| Switch or choice | true, yes or on; false, no or off; a choice's name. Case does not matter. | |
-| List | Items with commas or line breaks between them, or a repeated flag. Between hosts, a space or a semicolon also works. | A space or a semicolon in a key pattern or an attribute's name, where it may be part of the item |
-| Path, also in sqlite: and cluster: | An absolute or a relative path, or one that starts with ~/ | $HOME/ and ~ann/; ~/ if the working directory contains a directory named ~ |
+| Switch or choice, in either case | true, yes, on; false, no, off; the name of a choice | |
+| List | Items with commas or line breaks between them, or a repeated flag | A space or a semicolon in a key or name |
+| List of hosts or URLs | The same, or spaces or semicolons | |
+| Path, also after sqlite: | An absolute or relative one, or ~/PATH | $HOME/ and ~ann/; ~/ beside a directory named ~ |
 
 Files are in UTF-8, or in UTF-16 with a byte order mark, and may have Windows line endings. Only the certificate files
 in a PostgreSQL URL must have no byte order mark.
 
-` + "`klatch check config`" + ` takes the same settings, and runs the checks of a start that need no connection. It does not open
-the store, not even a SQLite file, and neither binds a port nor looks up a host.
+` + "`klatch check config`" + ` takes the same settings, and runs the checks of a start that need no connection.
+It does not open the store, not even a SQLite file, and neither binds a port nor looks up a host.
 
 A network store is PostgreSQL, etcd or Couchbase. With gossip set to auto, a node listens on the address that reaches
 that store, on the first free port from 7946 to 7955. Under Docker Compose, {replica} at the end of a node's name

@@ -22,8 +22,8 @@ func TestParseDurationAcceptsDays(t *testing.T) {
 
 func TestParseDurationRejectsInvalidDays(t *testing.T) {
 	for _, text := range []string{
-		"", "d", ".d", "1.2.3d", "-1d", "1d-1h", "1d5", "1d0", "1d1d", "1h1d", "1M", "1 month", "1 5m", "1,5h", "30 min 5",
-		"106752d", "106751d24h",
+		"", "d", ".d", "1.2.3d", "-1d", "1d-1h", "1d5", "1d0", "1d1d", "1h1d", "1M", "1 month", "1 5m", "1,5h",
+		"30 min 5", "106752d", "106751d24h",
 	} {
 		if got, err := ParseDuration(text); err == nil {
 			t.Errorf("ParseDuration(%q) = %v, want an error", text, got)

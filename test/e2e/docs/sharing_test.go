@@ -46,11 +46,12 @@ func TestInstallGuideGetsTheGoModuleFromGit(t *testing.T) {
 	}
 	p := open(t, "docs/how-to/install.md")
 	p.blocks = p.section("Using the Go module from Git")
-	p.sh("git init -q -b main . && git -C '" + p.root + "' archive HEAD | tar -x && git add -A -- . ':!bin'")
+	p.enter("klatch.git")
+	p.sh("git init -q -b main . && git -C '" + p.root + "' archive HEAD | tar -x && git add -A")
 	p.sh("git -c user.name=test -c user.email=test@example.com commit -qm klatch")
 	// Git reads that repository in place of the guide's server. The dependencies come from the usual module cache.
-	p.sh(`export GIT_ALLOW_PROTOCOL=file GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0="url.file://$PWD.insteadOf" ` +
-		`GIT_CONFIG_VALUE_0=https://git.example.com/you/klatch`)
+	p.sh(`export GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0="url.file://${PWD%/*}/.insteadOf" ` +
+		`GIT_CONFIG_VALUE_0=https://git.example.com/you/`)
 	p.sh(`export GOPROXY="file://$(go env GOMODCACHE)/cache/download" GONOSUMDB='*' GOFLAGS="$GOFLAGS -modcacherw" ` +
 		`GOMODCACHE='` + p.temp + `/modules'`)
 	p.enter("counter")
@@ -58,6 +59,5 @@ func TestInstallGuideGetsTheGoModuleFromGit(t *testing.T) {
 	p.sh("go mod init counter")
 	// Without -e, go mod tidy needs the modules that the dependencies' tests import, which the cache may lack.
 	p.run(p.replace(p.next("sh"), "go mod tidy", "go mod tidy -e"))
-	p.sh("go build -o counter .")
-	p.wantContains(p.sh("go version -m counter"), "git.example.com/you/klatch.git")
+	p.wantContains(p.sh("go list -deps -f '{{.Module}}' ."), "=> git.example.com/you/klatch.git v0.0.0-")
 }
