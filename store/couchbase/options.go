@@ -194,9 +194,6 @@ func checkHost(host string) error {
 		if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
 			return fmt.Errorf("host %q: the port must be a number from 1 to 65535", host)
 		}
-		if port == "8091" || port == "18091" {
-			return fmt.Errorf("host %q: that is the port of the web console: leave it out; %s", host, portAdvice)
-		}
 	} else if strings.Contains(strings.Trim(host, "[]"), ":") && net.ParseIP(strings.Trim(host, "[]")) == nil {
 		return fmt.Errorf("host %q: use HOST or HOST:PORT, with brackets around an IPv6 address", host)
 	}

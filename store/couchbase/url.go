@@ -52,6 +52,12 @@ func ParseURL(text string) (Options, error) {
 		return refuse("bucket: %w", err)
 	}
 	o := Options{TLS: scheme == "couchbases", Hosts: setting.Split(hosts), Bucket: bucket}
+	for _, host := range o.Hosts {
+		// With TLS, gocb takes 8091 for the default port.
+		if strings.HasSuffix(host, ":18091") || (strings.HasSuffix(host, ":8091") && !o.TLS) {
+			return refuse("host %q: that is the port of the web console: leave it out; %s", host, portAdvice)
+		}
+	}
 	if bucket == "" {
 		return refuse("the URL names no bucket: use %s://%s/BUCKET", scheme, hosts)
 	}

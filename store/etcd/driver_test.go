@@ -213,7 +213,7 @@ func TestURLs(t *testing.T) {
 		"etcd:a":                            "use etcd://HOST:PORT",
 		"etcd://":                           "use etcd://HOST:PORT",
 		"etcd://app:hunter2@a":              "KLATCH_STORE_PASSWORD",
-		"etcd://a,,b":                       `host`,
+		"etcd://,":                          `host`,
 		"etcd://a?cacert=/ca.pem":           "etcds://",
 		"etcds://a?cert=/c.pem":             "both parameters",
 		"etcds://a?password=hunter2":        "unknown parameter",
