@@ -3,9 +3,9 @@
 docs/reference/clients.md#caches specifies them. The modules, from the top:
 
 - api.py has the public classes, and requests.py finds the web request of the running code.
-- table.py serves the values that are still valid, and loads the others. puts.py adds Django's get and set.
+- table.py serves the values that are still valid, and loads the others. caller.py adds Django's get and set.
 - checks.py asks a node what has been invalidated, and purges.py remembers the responses. owners.py fetches and shares
-  values. invalidations.py sends invalidations, and retries those that have failed.
+  values, and writes.py changes them. invalidations.py sends invalidations, and retries those that have failed.
 
 All of them are synchronous. The async methods of api.py run them on the event loop, with client/greenlets.py.
 """

@@ -7,7 +7,7 @@ import functools
 import inspect
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from types import ModuleType
-from typing import Any, TypeVar
+from typing import Any, TypeVar, overload
 
 from ..client import Client
 from ..client.options import Options, parse_options, settings_of
@@ -22,7 +22,7 @@ K = TypeVar("K", bound=Key)
 V = TypeVar("V")
 F = TypeVar("F", bound=Callable[..., Any])
 
-Tags = Callable[[Any, Any], Iterable[Key]]
+Tags = Callable[[Any, Any], Iterable[Key] | None]
 
 DEFAULT_TTL = 600
 DEFAULT_MAX_BYTES = 64 << 20
@@ -186,18 +186,33 @@ class Cache:
     async def ainvalidate_all(self) -> None:
         await _on_loop(self.invalidate_all)
 
-    def cached(self, function: F) -> F:
+    @overload
+    def cached(self, function: F, *, key: Callable[..., Key] | None = None) -> F: ...
+
+    @overload
+    def cached(self, *, key: Callable[..., Key]) -> Callable[[F], F]: ...
+
+    def cached(self, function: Any = None, *, key: Callable[..., Key] | None = None) -> Any:
         """Decorate a function, async or not, so that it becomes this cache's load.
 
         The key is the function's argument. With several parameters or none, it is the tuple of all arguments, defaults
-        included. Raise ValueError if the cache already has another function, whose results would have the same keys.
+        included. With @cached(key=...), it is what that function returns for the same arguments. A method needs one,
+        and so does a function that takes a database session, because neither object can be part of a key.
+
+        Raise ValueError if the cache already has another function, whose results would have the same keys.
         """
+        if key is not None and not callable(key):
+            raise ValueError("key must be a function from the decorated function's arguments to a key")
+        if function is None:
+            return functools.partial(self.cached, key=key)
         if self._decorated not in (None, function):  # names would not do: two closures or lambdas can have the same
             raise ValueError(f"the cache {self._name} already has the results of {self._decorated!r}; create another")
         self._decorated = function
         signature = inspect.signature(function)
 
         def key_of(args: tuple[Any, ...], kwargs: dict[str, Any]) -> Key:
+            if key:
+                return key(*args, **kwargs)
             bound = signature.bind(*args, **kwargs)
             bound.apply_defaults()
             arguments = tuple(bound.arguments.values())

@@ -25,13 +25,24 @@ class Application:
         self.owners = Owners(self.send, self.lock)
         self.invalidations = Invalidations(self.send, self.lock, self.checks.expire)
 
-    def send(self, operation: str, body: dict[str, Any]) -> dict[str, Any]:
-        """Make a call, and return the response's JSON object."""
+    @property
+    def is_failing(self) -> bool:
+        """Whether a write would probably wait in vain. Checks and retries in the background find the outage's end."""
+        return self.checks.failing or self.invalidations.failing
+
+    def send(self, operation: str, body: dict[str, Any], optional: bool = False) -> dict[str, Any]:
+        """Make a call, and return the response's JSON object. An optional put gives up as soon as a get would."""
         if operation != "invalidate":  # its scopes say it all
             body = body | {"application": self._name}
         route = f"POST /v1/application-caches/{operation}"
-        options = {"slack": SETTLE_TIME} if operation in ("invalidate", "put") else {"optional": True}
+        is_write = operation in ("invalidate", "put")
+        options = {"slack": SETTLE_TIME, "optional": optional} if is_write else {"optional": True}
         return self._client.call(route, self._name, {}, body, write=False, **options).fields()
+
+    def is_blocked(self, entry: Entry) -> bool:
+        """Report whether an invalidation of an entry has failed, so that even its owner may have an old value."""
+        with self.lock:
+            return self.checks.purges.is_unstored(entry) or self.invalidations.have_failed(entry.scopes)
 
     def is_valid(self, entry: Entry) -> bool:
         """Report whether an entry has survived all invalidations that this process knows of."""

@@ -17,11 +17,13 @@ from .purges import Purges
 from .waiting import run_in_background, wait_for
 
 # All in seconds.
-COVER_TIME = 3.0  # for how long a request may rely on one check
+MIN_COVER_TIME = 0.1  # for how long a request may rely on one check, at least and at most
+MAX_COVER_TIME = 3.0
 STUCK_AFTER = 10.0  # a call ends well before this, unless its event loop has stopped
 OUTAGE_INTERVAL = 0.1  # the least time between two checks in an outage
 REPORT_INTERVAL = 1.0  # how often a check also reports the local hits, for the console and the metrics
 
+COVER_FACTOR = 10  # a check covers that many times its own duration, so a request spends a tenth of its time on checks
 MAX_REPORTED = 100
 
 
@@ -33,6 +35,7 @@ class Check:
     sent_at: float
     purges: Purges | None = None  # those that have the response; None if the check has failed
     epoch: int = 0
+    covers_until: float = 0
 
 
 class Checks:
@@ -47,6 +50,7 @@ class Checks:
         self.hits: Counter[str] = Counter()  # since the last report, by the name of the cache
         self.serial = 0  # of the latest check
         self.failing = False  # whether the last check has failed
+        self._problem = ""  # why it has
         self._send = send
         self._lock = lock  # also guards purges and hits
         self._expired = 0  # checks up to this serial number cover no request any more
@@ -58,21 +62,26 @@ class Checks:
 
     def covers(self, check: Check) -> bool:
         """Report whether a request may go on using a check."""
-        return check.serial > self._expired and time.monotonic() - check.sent_at < COVER_TIME
+        return check.serial > self._expired and time.monotonic() < check.covers_until
 
     def expire(self) -> None:
         """Make every request check again before its next read, so that it sees an invalidation by this process."""
         with self._lock:
             self._expired = self.serial
 
-    def next(self, began: int) -> Check:
+    def catch_up(self) -> None:
+        """Make a check for a write, which waits for it even in an outage. Raise KlatchError if it fails."""
+        if not self.next(self.serial, insist=True).purges:
+            raise KlatchError("unavailable", self._problem, 503)
+
+    def next(self, began: int, insist: bool = False) -> Check:
         """Return a check for a request that began when the serial number was at most began."""
         arrived = self.serial
         while True:
             with self._lock:
                 if self._last.serial > arrived or (self._last.serial > began and self.covers(self._last)):
                     return self._last
-                if self.failing:
+                if self.failing and not insist:
                     break
                 in_flight = self._in_flight
                 # A coroutine may call the synchronous get, while another task on its loop is in aget. That task cannot
@@ -90,7 +99,8 @@ class Checks:
     def _begin(self) -> Check:
         with self._lock:
             self.serial += 1
-            return Check(self.serial, time.monotonic())
+            now = time.monotonic()
+            return Check(self.serial, now, covers_until=now + MIN_COVER_TIME)
 
     def _make(self) -> None:
         """Make a check, unless one is in flight."""
@@ -113,7 +123,10 @@ class Checks:
                     return  # another request has given up on this check, and may have a newer response by now
                 if not problem:
                     self._apply(response, check)
+                cover_time = COVER_FACTOR * (time.monotonic() - check.sent_at)
+                check.covers_until = check.sent_at + max(MIN_COVER_TIME, min(cover_time, MAX_COVER_TIME))
                 self.failing = bool(problem)
+                self._problem = problem
                 self._last = check
         finally:
             self._release(own)

@@ -26,6 +26,8 @@ class Flight:
         self.scopes = scopes  # of the cache and of the key
         self.since = since  # the first check of the request that has started the flight
         self.entry: Entry | None = None  # set when the flight has succeeded
+        self.is_private = False  # whether the process must not keep the result, nor share the owner's hit
+        self.has_owner = False  # whether a get has succeeded; if not, a fill would only wait in vain again
         self.failure: tuple[Exception, TracebackType | None] | None = None  # set when the load has failed
         self._term = min(2 * previous._term, MAX_TERM) if previous and previous.time_left() <= 0 else FIRST_TERM
         self._began = time.monotonic()

@@ -19,6 +19,7 @@ class Invalidations:
     """The invalidations of all caches of an application. on_change is called whenever one has ended."""
 
     def __init__(self, send: Send, lock: threading.RLock, on_change: Callable[[], None]) -> None:
+        self.failing = False  # whether an invalidation or a write has failed, and no invalidation has succeeded since
         self._send = send
         self._lock = lock
         self._on_change = on_change
@@ -37,8 +38,16 @@ class Invalidations:
             self.retry(scopes, whole_cache)
             raise
 
+    def note_failure(self, error: KlatchError) -> None:
+        """Record that a write has failed. The caller must then retry its scopes, whose success ends the outage."""
+        if not self.failing:
+            logger.warning("klatch: the caches' writes are failing, so a set after a miss stores nothing: %s", error)
+        self.failing = True
+
     def retry(self, scopes: Sequence[str], whole_cache: str) -> None:
         """Invalidate scopes in the background. Until that succeeds, this process uses no value that has them."""
+        if not scopes:
+            return
         with self._lock:
             if len(self._failed) + len(scopes) > MAX_FAILED:
                 scopes = [whole_cache]
@@ -58,6 +67,10 @@ class Invalidations:
         try:
             for start in range(0, len(scopes), MAX_SCOPES):
                 self._send("invalidate", {"scopes": scopes[start : start + MAX_SCOPES]})
+                self.failing = False
+        except KlatchError as error:
+            self.note_failure(error)
+            raise
         finally:
             self._on_change()
 
@@ -66,7 +79,7 @@ class Invalidations:
             with self._lock:
                 batch = dict(itertools.islice(self._failed.items(), MAX_SCOPES))
                 if not batch:
-                    self._retrying = False
+                    self._retrying = self.failing = False
                     atexit.unregister(self._warn_of_loss)
                     return
             try:

@@ -9,6 +9,7 @@ from concurrent.futures import Future
 from typing import Any
 
 from ..client.errors import KlatchError
+from .values import Data
 from .waiting import wait_for
 
 Fields = dict[str, Any]
@@ -17,8 +18,8 @@ Send = Callable[[str, Fields], Fields]  # Application.send
 # The node's limits.
 MAX_KEYS = 100
 MAX_TAGS = 256
-MAX_VALUE_BYTES = 128 << 10
-MAX_FILL_BYTES = 200 << 10  # of the items of one call, as JSON
+MAX_VALUE_BYTES = 901 << 10  # 900 KiB, and room for a pickle's header and its signature
+MAX_BATCH_BYTES = 200 << 10  # of the items of one call, as JSON, unless there is only one
 
 # The caches share their connections with the sessions, which must not queue behind a flood of misses.
 MAX_CALLS = 16
@@ -41,11 +42,12 @@ class Owners:
     def get(self, header: Fields, keys: Sequence[str], wait: bool) -> list[Fields]:
         """Return an item for each key's scope, whose status is "hit", "load" or "pending".
 
-        With wait, the node may wait for up to a second for another process's load.
+        With wait, the node may wait for up to a second for another process's load. If the call fails, the item is a
+        private "load" that has "failed": the key may be a counter, which the process must not keep.
         """
         items: list[Fields] = []
         while len(items) < len(keys):
-            body = header | {"keys": keys[len(items) : len(items) + MAX_KEYS]}
+            body = header | {"version": 2, "keys": keys[len(items) : len(items) + MAX_KEYS]}
             if wait and len(keys) <= MAX_KEYS and len(self._waiting) < MAX_WAITING:
                 response = self._get_and_wait(body)
             else:
@@ -53,7 +55,7 @@ class Owners:
             if len(response.get("items", ())) != len(body["keys"]):
                 break
             items += response["items"]
-        return items + [{"status": "load"}] * (len(keys) - len(items))
+        return items + [{"status": "load", "private": True, "failed": True}] * (len(keys) - len(items))
 
     def fill(self, header: Fields, items: Iterable[Fields]) -> None:
         """Report the results of loads."""
@@ -91,14 +93,17 @@ class Owners:
             return {}  # the client has logged an outage
 
 
-def item_of(key: str, signed: bytes, tags: Sequence[str], ttl: float) -> Fields:
+def item_of(key: str, signed: Data, tags: Sequence[str], ttl: float) -> Fields:
     """Return the item of a fill or a put. A value that cannot be shared is replaced by its digest."""
     item: Fields = {"key": key, "ttlMs": max(1, int(1000 * ttl))}
     if len(tags) <= MAX_TAGS:
         item["tags"] = tags
+        if isinstance(signed, int):
+            return item | {"integer": signed}
         if len(signed) <= MAX_VALUE_BYTES:
             return item | {"value": base64.b64encode(signed).decode()}
-    return item | {"digest": base64.b64encode(hashlib.sha256(signed).digest()).decode()}
+    digest = hashlib.sha256(b"%d" % signed if isinstance(signed, int) else signed).digest()
+    return item | {"digest": base64.b64encode(digest).decode()}
 
 
 def batches_of(items: Iterable[Fields]) -> Iterator[list[Fields]]:
@@ -107,7 +112,7 @@ def batches_of(items: Iterable[Fields]) -> Iterator[list[Fields]]:
     size = 0
     for item in items:
         item_size = 150 + len(item.get("value", "")) + 25 * len(item.get("tags", ()))
-        if len(batch) == MAX_KEYS or size + item_size > MAX_FILL_BYTES:
+        if len(batch) == MAX_KEYS or (batch and size + item_size > MAX_BATCH_BYTES):
             yield batch
             batch = []
             size = 0

@@ -1,8 +1,11 @@
 """Decides whether an entry has survived the invalidations that the checks have reported."""
 
 import dataclasses
+import time
 from collections import OrderedDict
 from typing import Any
+
+from .values import Data
 
 MAX_GENERATIONS = 32_768
 
@@ -11,11 +14,14 @@ MAX_GENERATIONS = 32_768
 class Entry:
     """A cached value."""
 
-    data: bytes  # the pickle, which each caller decodes for itself
+    data: Data  # which each caller decodes for itself
     scopes: tuple[str, ...]  # of the cache, the key, and then the tags
-    purges: "Purges | None"  # the only Purges that can judge epoch; None for a value that was loaded in an outage
+    purges: "Purges | None"  # the only Purges that can judge epoch; None for a value that the process must not keep
     epoch: int  # at which the value was valid
     expires: float  # in time.monotonic()
+
+    def time_left(self) -> float:
+        return self.expires - time.monotonic()
 
 
 class Purges:
@@ -47,6 +53,9 @@ class Purges:
         self.epoch = response["epoch"]
         self.source = response["source"]
 
+    def is_unstored(self, entry: Entry) -> bool:
+        return not self._unstored.isdisjoint(entry.scopes)
+
     def advance(self, entry: Entry) -> bool:
         """Report whether an entry has survived all known invalidations.
 
@@ -54,7 +63,7 @@ class Purges:
         """
         if entry.purges is not self or entry.epoch < self._floor:
             return False
-        if self._unstored and not self._unstored.isdisjoint(entry.scopes):
+        if self._unstored and self.is_unstored(entry):
             return False
         if entry.epoch < self.epoch:
             if any(self._generations.get(scope, 0) > entry.epoch for scope in entry.scopes):

@@ -1,21 +1,20 @@
 """Finds the web request of the running code, so that all of its reads can share one check."""
 
+import bisect
 import time
 from collections.abc import Awaitable, Callable, Hashable, Iterable
-from contextvars import ContextVar
 from typing import Any
 from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
 
 from cachetools import LRUCache
 
+from ..client.handover import current_reader as current
 from .application import Application
 from .checks import Check
 from .purges import Entry
 from .scopes import Name
 
 AFTERMATH = 60.0  # seconds for which a request's first check counts in the work that outlives the request
-
-current: ContextVar["Request | None"] = ContextVar("klatch_cache_request", default=None)
 
 
 class Request:
@@ -26,7 +25,8 @@ class Request:
         # For each Table, what the request has loaded, but is too old for other requests. See Table.keep_for.
         self.unkept: dict[Hashable, LRUCache[Name, tuple[Entry, int, Check]]] = {}
         self._checks: dict[Application, list[Check]] = {}
-        self._began: dict[Application, int] = {}  # the latest check's serial number at the request's first read
+        self._covering: dict[Application, Check] = {}  # the latest check, unless check_again has been called since
+        self._began: dict[Application, int] = {}  # the latest check's serial number at the first read since then
 
     @staticmethod
     def of_caller() -> "Request":
@@ -51,17 +51,32 @@ class Request:
 
     def covering_check(self, application: Application) -> Check | None:
         """Return the request's latest check, if the request may go on using it."""
-        checks = self._checks.get(application)
-        return checks[-1] if checks and not self.ended and application.checks.covers(checks[-1]) else None
+        check = self._covering.get(application)
+        return check if check and not self.ended and application.checks.covers(check) else None
 
     def check(self, application: Application) -> Check:
         """Return a check that covers the request, and make one if necessary."""
         if check := self.covering_check(application):
             return check
+        covering = self._covering  # another thread of the request may call check_again during the check
         began = self._began.setdefault(application, application.checks.serial)
-        check = application.checks.next(began)
+        check = covering[application] = application.checks.next(began)
         self.checks(application).append(check)
         return check
+
+    def check_again(self) -> None:
+        """Make the request's next read wait for a check that is sent after this call."""
+        self._began = {}
+        self._covering = {}
+
+    def first_check_after(self, application: Application, serial: int) -> Check:
+        """Return the request's first check with a higher serial number, and make one if it has none."""
+        checks = self.checks(application)
+        index = bisect.bisect(checks, serial, key=lambda check: check.serial)
+        if index < len(checks):
+            return checks[index]
+        self.check_again()
+        return self.check(application)
 
     def __enter__(self) -> None:
         self._token = current.set(self)

@@ -30,7 +30,10 @@ def name_of(key: Key) -> Name:
         return str(key)
     if isinstance(key, tuple):
         return tuple(map(name_of, key))
-    raise TypeError(f"a key or tag must be a str, an int, a UUID, None or a tuple of those, not {type(key).__name__}")
+    raise TypeError(
+        f"a key or tag must be a str, an int, a UUID, None or a tuple of those, not {type(key).__name__}. "
+        "To leave out an argument of a decorated function, use @cached(key=...)."
+    )
 
 
 def check_name(what: str, name: str) -> None:
@@ -51,10 +54,10 @@ class Scopes:
     def of_key(self, name: Name) -> str:
         return _scope(self._hash(b"k", name))
 
-    def of_tags(self, tags: Iterable[Key]) -> tuple[str, ...]:
+    def of_tags(self, tags: Iterable[Key] | None) -> tuple[str, ...]:
         if isinstance(tags, str):
             raise TypeError("tags must be a list, and not one string")
-        return tuple(_scope(self._hash(b"t", name_of(tag))) for tag in tags)
+        return tuple(_scope(self._hash(b"t", name_of(tag))) for tag in (() if tags is None else tags))
 
     def sign(self, name: Name, data: bytes) -> bytes:
         """Return a key's pickle with its signature. Unpickling runs code, so no node or token is trusted with that."""

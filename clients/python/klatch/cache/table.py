@@ -4,7 +4,7 @@ import base64
 import pickle
 import sys
 import time
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from concurrent.futures import Future
 from typing import Any, NamedTuple
 
@@ -17,6 +17,7 @@ from .owners import Fields, item_of
 from .purges import Entry, Purges
 from .requests import Request
 from .scopes import Name, Scopes
+from .values import Data, encode
 from .waiting import run_in_background, sleep, wait_for
 
 MAX_TTL = 28 * 86_400  # seconds; the nodes forget invalidations soon after that
@@ -41,19 +42,16 @@ Loader = Callable[[list[Name]], list[Loaded]]  # returns a result for each key, 
 
 def decode(entry: Entry) -> Found | None:
     """Return a new object for an entry, or None if it does not unpickle, as after a release has renamed its class."""
+    data = entry.data
     try:
-        return Found(pickle.loads(entry.data), entry)
+        return Found(data if type(data) is int else pickle.loads(data), entry)
     except Exception:
         return None
 
 
-def encode(value: Any) -> bytes:
-    return pickle.dumps(value, 5)  # a fixed protocol, so that two versions of Python can share values
-
-
 def _store(entries: LRUCache, name: Name, entry: Entry, *more: Any) -> None:
     """Store an entry, its size and more under a key. If the entry can never fit, only remove the old one."""
-    size = ENTRY_BYTES + sys.getsizeof(name) + len(entry.data) + SCOPE_BYTES * len(entry.scopes)
+    size = ENTRY_BYTES + sys.getsizeof(name) + sys.getsizeof(entry.data) + SCOPE_BYTES * len(entry.scopes)
     if size <= entries.maxsize:
         entries[name] = (entry, size, *more)
     else:
@@ -78,6 +76,7 @@ class Table:
         since = request.checks(self.application)[0]
         found = self.hits(request, names, check)
         first_round = True
+        private: set[Name] = set()  # the keys for which this request must send its own get
         while len(found) < len(names):
             own: list[Flight] = []
             joined: list[tuple[Flight, Future[None]]] = []
@@ -87,7 +86,7 @@ class Table:
                         if name in found:
                             continue
                         flight = self._flights.get(name)
-                        if flight and self._is_worth_joining(flight, check, since, first_round):
+                        if flight and name not in private and self._is_worth_joining(flight, check, since, first_round):
                             joined.append((flight, flight.join(since)))
                         else:
                             own.append(Flight(name, self.scopes_of(name), since, flight))
@@ -98,12 +97,14 @@ class Table:
                 for flight in own:
                     self._end(flight)
             for flight in own:
-                if check.purges and not self.application.is_valid(flight.entry):
+                if check.purges and not flight.is_private and not self.application.is_valid(flight.entry):
                     self.keep_for(request, check, flight.name, flight.entry)
             for flight, woken in joined:
                 wait_for(woken, max(flight.time_left(), 0))
                 if result := self._result_of(flight, check):
                     found[flight.name] = result
+                elif flight.is_private and not flight.entry and not flight.failure:
+                    private.add(flight.name)
                 elif flight.failure and flight.satisfies(check):
                     error, traceback = flight.failure
                     raise error.with_traceback(traceback)  # or the traceback would grow with each waiter
@@ -111,23 +112,24 @@ class Table:
             first_round = False
         return found
 
-    def peek(self, names: list[Name]) -> tuple[dict[Name, Found], set[Name]]:
-        """Return the owners' values, and the keys whose values do not decode. Take no lease, and wait for no load."""
+    def peek(self, names: list[Name]) -> tuple[dict[Name, Found], dict[Name, Fields]]:
+        """Return the owners' values, and their items for the other keys. Take no lease, and wait for no load."""
         found = {}
-        unreadable = set()
+        missing = {}
         while names:
             header, purges = self.header(None)
             items = self.application.owners.get(header, [self.scopes.of_key(name) for name in names], False)
-            hits = {name: item for name, item in zip(names, items, strict=True) if item["status"] == "hit"}
-            for name, item in hits.items():
-                result = self._open(name, item, purges)
-                if not result:
-                    unreadable.add(name)
-                elif self.keep(name, result.entry):
+            hits = any(item["status"] == "hit" for item in items)
+            for name, item in zip(names, items, strict=True):
+                if result := self._open(name, item, purges):
+                    self.keep(name, result.entry)
                     found[name] = result
+                    missing.pop(name, None)
+                else:
+                    missing[name] = {"failed": item.get("failed"), "private": item.get("private")}
             # If the response has values, a pending one may not have fit into it. Otherwise, it is still being loaded.
             names = [name for name, item in zip(names, items, strict=True) if hits and item["status"] == "pending"]
-        return found, unreadable
+        return found, missing
 
     def invalidate(self, scopes: Sequence[str]) -> None:
         self.application.invalidations.invalidate(scopes, self.scopes.all)
@@ -135,6 +137,13 @@ class Table:
     def retry(self, scopes: Sequence[str]) -> None:
         """Invalidate scopes in the background."""
         self.application.invalidations.retry(scopes, self.scopes.all)
+
+    def drop(self, request: Request, names: Iterable[Name]) -> None:
+        """Remove this process's entries of keys that a request has written."""
+        with self._lock:
+            for name in names:
+                self._entries.pop(name, None)
+                request.unkept.get(self, {}).pop(name, None)
 
     def entry_of(self, name: Name) -> Entry | None:
         """Return this process's entry of a key, even if it is outdated."""
@@ -191,19 +200,32 @@ class Table:
             header["since"] = since.epoch
         return header, purges
 
-    def item_of(self, name: Name, entry: Entry) -> Fields:
-        """Return the item with which a fill or a put offers an entry to its owner."""
-        _, key, *tags = entry.scopes
-        return item_of(key, self.scopes.sign(name, entry.data), tags, entry.expires - time.monotonic())
+    def item_of(self, name: Name, data: Data, tags: Sequence[str], ttl: float) -> Fields:
+        """Return the item with which a fill or a put offers a value to its owner."""
+        signed = data if isinstance(data, int) else self.scopes.sign(name, data)
+        return item_of(self.scopes.of_key(name), signed, tags, max(0, min(ttl, MAX_TTL)))
+
+    def fill(self, since: Check, entries: Mapping[Name, Entry]) -> None:
+        """Offer the results of loads to their owners, unless another request has found an outage meanwhile."""
+        if self.application.checks.failing:
+            return
+        items = (self.item_of(name, entry.data, entry.scopes[2:], entry.time_left()) for name, entry in entries.items())
+        self._fill(since, items)
 
     def _open(self, name: Name, item: Fields, purges: Purges | None) -> Found | None:
-        """Return the value in an owner's hit, or None if its signature is wrong or it does not decode."""
-        data = self.scopes.verify(name, base64.b64decode(item["value"]))
+        """Return the value in an owner's hit, or None if there is none, its signature is wrong or it does not decode.
+
+        The request that has asked may use it whatever has been purged since, because the get was sent after its check.
+        """
+        if item["status"] != "hit":
+            return None
+        data = item["integer"] if "integer" in item else self.scopes.verify(name, base64.b64decode(item["value"]))
         if data is None:
             return None
         scopes = (*self.scopes_of(name), *item.get("tags", ()))
-        expires = time.monotonic() + min(item["ttlMs"] / 1000, self._max_ttl)
-        return decode(Entry(data, scopes, purges, item.get("epoch", 0), expires))
+        expires = time.monotonic() + min(item.get("ttlMs", 0) / 1000, self._max_ttl)
+        entry = Entry(data, scopes, None if item.get("private") else purges, item.get("epoch", 0), expires)
+        return None if self.application.is_blocked(entry) else decode(entry)
 
     def _kept(self, name: Name) -> Entry | None:
         with self._lock:
@@ -261,10 +283,12 @@ class Table:
             pending = []
             missing = []
             for flight, item in zip(flights, items, strict=True):
-                result = self._open(flight.name, item, purges) if item["status"] == "hit" else None
-                if result and self.application.is_valid(result.entry):
+                result = self._open(flight.name, item, purges)
+                flight.is_private = bool(item.get("private"))
+                flight.has_owner = not item.get("failed")
+                if result:
                     found[flight.name] = result
-                    self._end(flight, result.entry)
+                    self._end(flight, None if flight.is_private else result.entry)
                 elif item["status"] == "pending":
                     pending.append(flight)
                 else:
@@ -281,12 +305,14 @@ class Table:
         if not flights:
             return {}
         found = {}
-        releases = ({"key": flight.scopes[1]} for flight in flights)  # a fill without a value ends its lease
+        leased = [flight for flight in flights if flight.has_owner]
+        releases = ({"key": flight.scopes[1]} for flight in leased)  # a fill without a value ends its lease
         try:
             results = load([flight.name for flight in flights])
             for flight, (value, tags, ttl) in zip(flights, results, strict=True):
                 expires = time.monotonic() + min(ttl, MAX_TTL)
-                entry = Entry(encode(value), flight.scopes + tags, since.purges, since.epoch, expires)
+                purges = None if flight.is_private else since.purges
+                entry = Entry(encode(value), flight.scopes + tags, purges, since.epoch, expires)
                 found[flight.name] = Found(value, entry)
         except Exception as error:
             for flight in flights:
@@ -297,9 +323,15 @@ class Table:
         except BaseException:  # a canceled caller must not wait for a call, and its waiters try again
             run_in_background(self._fill, since, releases)
             raise
+        entries = {flight.name: found[flight.name].entry for flight in leased}
+        # A request that gets an integer may increment it next, so the owner must have it before any waiter does.
+        has_integer = any(isinstance(entry.data, int) for entry in entries.values())
+        if has_integer:
+            self.fill(since, entries)
         for flight in flights:
             self._end(flight, found[flight.name].entry)
-        self._fill(since, (self.item_of(flight.name, flight.entry) for flight in flights))
+        if not has_integer:
+            self.fill(since, entries)
         return found
 
     def _fill(self, since: Check, items: Iterable[Fields]) -> None:

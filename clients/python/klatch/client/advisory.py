@@ -6,6 +6,7 @@ import contextlib
 import threading
 from collections.abc import Callable, Mapping
 
+from . import handover
 from .call import ATTEMPT_TIMEOUT, Operation
 from .cluster import Cluster
 from .connection import Request, Response, call_time
@@ -38,7 +39,9 @@ class AdvisoryCalls:
             if left <= 0 or self._cluster.inherited or not address.can_wait:
                 break
             with contextlib.suppress(OSError):
-                return address.send(request, ATTEMPT_TIMEOUT + left, ATTEMPT_TIMEOUT + left, waiting=True)
+                response = address.send(request, ATTEMPT_TIMEOUT + left, ATTEMPT_TIMEOUT + left, waiting=True)
+                handover.observe(route, response)
+                return response
         return None
 
     def send_later(self, route: str, key: str, headers: Mapping[str, str | None]) -> None:

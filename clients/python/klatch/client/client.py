@@ -6,6 +6,7 @@ import time
 from collections.abc import Mapping
 from typing import Any
 
+from . import handover
 from .advisory import AdvisoryCalls
 from .call import Call, Operation
 from .cluster import Cluster, Settings, logger
@@ -108,6 +109,7 @@ class Client:
                 self._counters["retries"] += call.retries
         self.cluster.call_succeeded()
         self._record_success(write)
+        handover.observe(route, response)
         return response
 
     def log_conflict(self, warning: str) -> None:

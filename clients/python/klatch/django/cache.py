@@ -4,10 +4,10 @@
 from __future__ import annotations
 
 import math
+import operator
 import threading
-import time
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from typing import Any, NoReturn
+from collections.abc import Iterable, Mapping
+from typing import Any
 
 from asgiref.sync import sync_to_async
 from django.conf import settings
@@ -15,22 +15,23 @@ from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
 from django.core.exceptions import ImproperlyConfigured
 from django.core.signals import request_finished, request_started
 from django.dispatch import receiver
-from django.http import HttpResponse
 
 from ..cache import requests
 from ..cache.api import DEFAULT_MAX_BYTES, BaseCaches, Cache, connect
-from ..cache.puts import Ledger
+from ..cache.caller import Caller, Value
 from ..cache.scopes import Key, Name, name_of
-from ..cache.table import Found, Loaded, Table, decode, encode
+from ..cache.table import Found, Table
+from ..cache.values import INTEGERS, encode
+from . import transactions
+from .access import Access
 from .conf import current_site, get_client, get_options
-from .transactions import Write, journal, send
 
 
 class KlatchCache(BaseCache):
     """A cache whose values live in each process, and are never older than an invalidation on any server.
 
     LOCATION is "APPLICATION" or "APPLICATION/CACHE". OPTIONS may have MAX_BYTES and IN_MEMORY. The backend adds
-    invalidate_tag, and the argument tags of get_or_set, set and set_many.
+    invalidate_tag, and the argument tags of get_or_set, set, set_many and add.
     """
 
     def __init__(self, location: str, params: dict[str, Any]) -> None:
@@ -42,8 +43,13 @@ class KlatchCache(BaseCache):
 
     def get(self, key: Any, default: Any = None, version: int | None = None) -> Any:
         name = self._name(key, version)
-        found = self._hit(name) or self._access().look_up([name]).get(name)
-        return found.value if found else default
+        if found := self._hit(name):
+            return found.value
+        access = self._access()
+        if found := access.look_up([name]).get(name):
+            return found.value
+        access.note_miss(key, name)
+        return default
 
     def get_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
         key_of = {self._name(key, version): key for key in keys}
@@ -53,49 +59,73 @@ class KlatchCache(BaseCache):
     def get_or_set(
         self, key: Any, default: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None, *, tags: Iterable = ()
     ) -> Any:
-        """Return a key's value. On a miss, one caller in the cluster calls default, and the others wait for it."""
+        """Return a key's value. On a miss, one caller in the cluster calls default, and the others wait for it.
+
+        A default that is not callable is added, so that it can be the start of a counter.
+        """
         name = self._name(key, version)
         if found := self._hit(name):
             return found.value
-        load = default if callable(default) else lambda: default
-        return self._access().get_or_load(name, load, self._tags(tags), self._ttl(timeout))
+        access = self._access()
+        read = access.get_or_load if callable(default) else access.get_or_add
+        return read(name, default, self._tags(tags), self._ttl(timeout))
 
     def set(
         self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None, *, tags: Iterable = ()
     ) -> None:
-        self._access().set(self._name(key, version), value, self._tags(tags), self._ttl(timeout))
+        self._access().set(key, self._name(key, version), Value(encode(value), self._tags(tags), self._ttl(timeout)))
 
     def set_many(
         self, data: Mapping, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None, *, tags: Iterable = ()
     ) -> list[Any]:
-        pickles = {self._name(key, version): encode(value) for key, value in data.items()}
-        self._access().put(pickles, self._tags(tags), self._ttl(timeout))
+        scopes = self._tags(tags)
+        ttl = self._ttl(timeout)
+        values = {self._name(key, version): Value(encode(value), scopes, ttl) for key, value in data.items()}
+        self._access().set_many(values)
         return []
 
+    def add(
+        self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None, *, tags: Iterable = ()
+    ) -> bool:
+        return self._access().add(self._name(key, version), Value(encode(value), self._tags(tags), self._ttl(timeout)))
+
+    def incr(self, key: Any, delta: int = 1, version: int | None = None) -> int:
+        """Add to an integer of 64 bits. Raise ValueError only for a missing key, because callers then set it."""
+        delta = operator.index(delta)
+        if delta not in INTEGERS:
+            raise OverflowError("the delta of incr or decr must fit into 64 bits")
+        result = self._access().increment(self._name(key, version), delta)
+        match result["status"]:
+            case "missing":
+                raise ValueError(f"Key '{key}' not found")
+            case "notInteger":
+                raise TypeError(f"The value of the key '{key}' is not an integer of 64 bits")
+            case "overflow":
+                raise OverflowError(f"The value of the key '{key}' would not fit into 64 bits")
+        return result["integer"]
+
     def touch(self, key: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
-        name = self._name(key, version)
-        return self._access().copy(name, name, self._ttl(timeout))
+        return self._access().touch(self._name(key, version), self._ttl(timeout))
 
     def incr_version(self, key: Any, delta: int = 1, version: int | None = None) -> int:
         """Like Django's, which would lose the value's tags."""
         version = self.version if version is None else version
         name = self._name(key, version)
         access = self._access()
-        if not access.copy(name, self._name(key, version + delta), self._ttl(DEFAULT_TIMEOUT)):
+        found = access.look_up([name]).get(name)
+        if not found:
             raise ValueError(f"Key '{key}' not found")
-        access.invalidate_keys([name])
+        value = Value(found.entry.data, found.entry.scopes[2:], self._ttl(DEFAULT_TIMEOUT))
+        access.set_many({self._name(key, version + delta): value})
+        access.delete([name])
         return version + delta
 
     def delete(self, key: Any, version: int | None = None) -> bool:
-        """Invalidate a key, and report whether it had a value just before. Two concurrent calls can both get True."""
-        name = self._name(key, version)
-        access = self._access()
-        found = access.look_up([name], record=False)
-        access.invalidate_keys([name])
-        return bool(found)
+        """Delete a key, and report whether it had a value. Of concurrent calls, only one gets True."""
+        return self._access().delete([self._name(key, version)])
 
     def delete_many(self, keys: Iterable[Any], version: int | None = None) -> None:
-        self._access().invalidate_keys([self._name(key, version) for key in keys])
+        self._access().delete([self._name(key, version) for key in keys])
 
     def invalidate_tag(self, *tags: Key) -> None:
         """Invalidate the current site's values that have one of the tags, whatever their KEY_PREFIX and version."""
@@ -104,15 +134,6 @@ class KlatchCache(BaseCache):
     def clear(self) -> None:
         """Invalidate all values at this LOCATION, of all sites."""
         self._access().invalidate([self._cache._scopes.all])
-
-    def add(self, *args: Any, **kwargs: Any) -> NoReturn:
-        raise _needs_redis_port("add")
-
-    def incr(self, *args: Any, **kwargs: Any) -> NoReturn:
-        raise _needs_redis_port("incr")
-
-    def decr(self, *args: Any, **kwargs: Any) -> NoReturn:
-        raise _needs_redis_port("decr")
 
     # BaseCache's versions of these methods lack the tags, or are built from single gets and sets. They run in the
     # request's thread, which has its transaction.
@@ -138,26 +159,39 @@ class KlatchCache(BaseCache):
     async def ainvalidate_tag(self, *tags: Key) -> None:
         await sync_to_async(self.invalidate_tag)(*tags)
 
-    async def aincr(self, *args: Any, **kwargs: Any) -> NoReturn:
-        raise _needs_redis_port("aincr")
+    async def aadd(self, *args: Any, **kwargs: Any) -> bool:
+        return await sync_to_async(self.add)(*args, **kwargs)
+
+    async def aincr(self, *args: Any, **kwargs: Any) -> int:
+        return await sync_to_async(self.incr)(*args, **kwargs)
 
     def _hit(self, name: Name) -> Found | None:
-        """Serve the most common read: a hit in a request that has already checked, and whose transaction has no writes.
+        """Serve the most common read: a hit in a request that has already checked, and whose transaction has no say.
 
-        Return None for any other read. An _Access would have the same result, but takes longer than the unpickling.
+        Return None for any other read. An Access would have the same result, but takes longer than the unpickling.
         """
         request = _current_request()
-        ledger = request.ledgers.get(self._cache._table()) if request else None
-        return ledger.hit(request, name) if ledger and not journal.refresh() else None
+        caller = request.callers.get(self._cache._table()) if request else None
+        found = caller.hit(request, name) if caller else None
+        journals = transactions.current.journals
+        if found and journals and (journal := journals.get(caller.table)) and journal.overrides(name, found.entry):
+            return None
+        return found
 
-    def _access(self) -> _Access:
-        return _Access(self._cache._table())
+    def _access(self) -> Access:
+        table = self._cache._table()
+        request = _current_request()
+        if request and request is _thread.asgi_request:
+            requests.current.set(request)  # so that a lock finds the request from another thread; see _begin_request
+        callers = request.callers if request else _thread.callers
+        caller = callers.get(table) or callers.setdefault(table, Caller(table, in_request=bool(request)))
+        return Access(caller, request or requests.Request())
 
     def _name(self, key: Any, version: int | None) -> Name:
         return _of_site(str(self.make_and_validate_key(key, version)))
 
     def _tags(self, tags: Iterable[Key]) -> tuple[str, ...]:
-        if tags == ():
+        if tags == () or tags is None:
             return ()
         return self._cache._scopes.of_tags(tags if isinstance(tags, str) else map(_of_site, tags))
 
@@ -166,95 +200,9 @@ class KlatchCache(BaseCache):
         return math.inf if timeout is None else float(timeout)  # Django's RedisCache also takes a string
 
 
-class _Access:
-    """One call of the backend. It joins the caller's request and transaction to this process's entries."""
-
-    def __init__(self, table: Table) -> None:
-        request = _current_request()
-        ledgers = request.ledgers if request else _thread.ledgers
-        self._table = table
-        self._request = request or requests.Request()
-        self._ledger = ledgers.get(table) or ledgers.setdefault(table, Ledger(table, in_request=bool(request)))
-        self._has_writes = journal.refresh()  # whether an open transaction has invalidated or put anything
-
-    def look_up(self, names: Collection[Name], record: bool = True) -> dict[Name, Found]:
-        if not self._has_writes:
-            return self._ledger.look_up(self._request, names, record)
-        untouched = [name for name in names if not journal.touches(self._table.scopes_of(name))]
-        shared = self._ledger.look_up(self._request, untouched, record) if untouched else {}
-        found = {name: result for name, result in shared.items() if not journal.touches(result.entry.scopes)}
-        for name in names:
-            put = journal.put_of(self._table.scopes.of_key(name))
-            if put and time.monotonic() < put.entry.expires and (result := decode(put.entry)):
-                found[name] = result
-        return found
-
-    def get_or_load(self, name: Name, load: Callable[[], Any], tags: tuple[str, ...], ttl: float) -> Any:
-        def load_one(_: list[Name]) -> list[Loaded]:
-            return [Loaded(load(), tags, ttl)]
-
-        is_private = self._has_writes and (journal.has_changes or journal.touches(self._table.scopes_of(name)))
-        if ttl > 0 and not is_private:
-            self._ledger.forget_misses([name])
-            return self._table.read(self._request, [name], load_one)[name].value
-        # The load may read the transaction's uncommitted rows, so nobody else gets its result before the commit.
-        if found := self.look_up([name]):
-            return found[name].value
-        value = load()
-        if ttl > 0:
-            self.put({name: encode(value)}, tags, ttl, is_load=True)
-        return value
-
-    def set(self, name: Name, value: Any, tags: tuple[str, ...], ttl: float) -> None:
-        # After a miss, cache_page stores a response and the names of the headers on which it varies, but has missed
-        # only one of the two keys. If the other put were an invalidation, the requests for a slow page would purge each
-        # other's results, and would fail in an outage.
-        data = encode(value)
-        is_load = (
-            self._ledger.has_missed
-            and not journal.touches(self._table.scopes_of(name) + tags)
-            and (isinstance(value, HttpResponse) or self._ledger.only_renews(name, data, tags, ttl))
-        )
-        self.put({name: data}, tags, ttl, is_load)
-
-    def put(self, pickles: dict[Name, bytes], tags: tuple[str, ...], ttl: float, is_load: bool = False) -> None:
-        if ttl <= 0:
-            self.invalidate_keys(pickles)
-            return
-        puts = [self._ledger.prepare(self._request, name, data, tags, ttl, is_load) for name, data in pickles.items()]
-        self._write(Write(self._ledger, self._request, puts=puts))
-
-    def copy(self, source: Name, target: Name, ttl: float) -> bool:
-        """Put a key's value with its tags, and report whether there is one."""
-        found = self.look_up([source], record=False)
-        if found:
-            self._ledger.forget_misses([target])
-            self.put({target: found[source].entry.data}, found[source].entry.scopes[2:], ttl)
-        return bool(found)
-
-    def invalidate_keys(self, names: Collection[Name]) -> None:
-        self.invalidate([self._table.scopes.of_key(name) for name in names], names)
-
-    def invalidate(self, scopes: Sequence[str], names: Collection[Name] | None = None) -> None:
-        """Invalidate scopes. names has their keys, unless they are tags or the whole cache."""
-        self._ledger.forget_misses(names)
-        self._write(Write(self._ledger, self._request, scopes))
-
-    def _write(self, write: Write) -> None:
-        if not journal.defer(write):
-            send([write])
-
-
 def _of_site(key: Key) -> Name:
     site = current_site()
     return (site, name_of(key)) if site else key
-
-
-def _needs_redis_port(method: str) -> NotImplementedError:
-    return NotImplementedError(
-        f"klatch's cache has no {method}(), because counters and locks need atomic writes. Give that code another "
-        "entry in CACHES, with Django's RedisCache on klatch's Redis port. To cache a result, use get_or_set()."
-    )
 
 
 class _Caches(BaseCaches):
@@ -291,12 +239,12 @@ def _cache_at(location: str, options: dict[str, Any]) -> Cache:
 class _Request(requests.Request):
     def __init__(self) -> None:
         super().__init__()
-        self.ledgers: dict[Table, Ledger] = {}
+        self.callers: dict[Table, Caller] = {}
 
 
 class _Thread(threading.local):
     def __init__(self) -> None:
-        self.ledgers: dict[Table, Ledger] = {}  # for the calls outside a request
+        self.callers: dict[Table, Caller] = {}  # for the calls outside a request
         self.asgi_request: _Request | None = None
 
 
@@ -323,4 +271,4 @@ def _begin_request(**kwargs: Any) -> None:
 def _end_request(**kwargs: Any) -> None:
     if request := _current_request():
         request.ended = True
-    journal.refresh()
+    transactions.current.refresh()

@@ -1,4 +1,4 @@
-"""The system checks for settings that would silently leave sessions or rate limits unprotected."""
+"""The system checks for settings that would silently leave sessions unprotected."""
 
 import logging
 from typing import Any
@@ -11,7 +11,6 @@ from django.dispatch import receiver
 from django.utils.module_loading import import_string
 
 from ..client.options import application_of
-from .cache import KlatchCache
 from .middleware import SessionMiddleware
 from .schemas import missing_site
 from .store import uses_klatch
@@ -44,28 +43,6 @@ def check_separation(**kwargs: Any) -> list[checks.CheckMessage]:
     return messages
 
 
-@checks.register()
-def check_caches(**kwargs: Any) -> list[checks.CheckMessage]:
-    """Report code that keeps state in klatch's cache with get and set, where a put may be dropped without an error."""
-
-    def is_klatch(alias: str) -> bool:
-        return alias in settings.CACHES and _derives_from(settings.CACHES[alias].get("BACKEND", ""), KlatchCache)
-
-    messages = []
-    rest_framework = getattr(settings, "REST_FRAMEWORK", {})
-    rates = rest_framework.get("DEFAULT_THROTTLE_RATES") or {}
-    if is_klatch("default") and (rest_framework.get("DEFAULT_THROTTLE_CLASSES") or any(rates.values())):
-        text = "REST framework's throttling would lose counts in klatch's cache, and let too many requests through."
-        hint = "Set the throttle classes' attribute cache to a RedisCache on klatch's Redis port, and silence this."
-        messages.append(checks.Warning(text, hint, id="klatch.W003"))
-    engines = ("django.contrib.sessions.backends.cache", "django.contrib.sessions.backends.cached_db")
-    if settings.SESSION_ENGINE in engines and is_klatch(settings.SESSION_CACHE_ALIAS):
-        text = "Sessions in klatch's cache can lose changes, because the cache may drop any value."
-        hint = "Set SESSION_ENGINE to 'klatch.django', or SESSION_CACHE_ALIAS to another cache."
-        messages.append(checks.Warning(text, hint, id="klatch.W004"))
-    return messages
-
-
 def has_middleware() -> bool:
     return any(_derives_from(path, SessionMiddleware) for path in settings.MIDDLEWARE)
 
@@ -86,6 +63,6 @@ def _check_at_first_request(**kwargs: Any) -> None:
     before this module has been imported and has registered its own.
     """
     if request_started.disconnect(_check_at_first_request):
-        for message in check_middleware() + check_caches():
+        for message in check_middleware():
             if not message.is_silenced():
                 logging.getLogger("klatch").log(message.level, "%s %s", message.msg, message.hint)

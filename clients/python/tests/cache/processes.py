@@ -4,8 +4,9 @@ import threading
 import time
 from collections import Counter
 from concurrent.futures import Future
+from unittest import mock
 
-from klatch.cache import Caches, KlatchError
+from klatch.cache import Caches, KlatchError, checks
 from klatch.client import Client
 from klatch.client.cluster import Settings
 from klatch.client.process import clients_for
@@ -16,8 +17,9 @@ from .. import NODE
 class Tap(Client):
     """Counts its calls by operation. before(operation) and after(operation) may raise an error, or wait."""
 
-    def __init__(self, url=NODE):
+    def __init__(self, url=NODE, client=None):
         self.url = url
+        self.client = client
         self.calls = Counter()
         self.before = self.after = lambda operation: None
 
@@ -25,7 +27,8 @@ class Tap(Client):
         operation = route.rpartition("/")[2]
         self.calls[operation] += 1
         self.before(operation)
-        response = clients_for(Settings((self.url,), "", None, 10, False)).get().call(route, *args, **options)
+        client = self.client or clients_for(Settings((self.url,), "", None, 10, False)).get()
+        response = client.call(route, *args, **options)
         self.after(operation)
         return response
 
@@ -73,6 +76,11 @@ def spawn(function, *args):
 
     threading.Thread(target=call, daemon=True).start()
     return future
+
+
+def lasting_checks():
+    """Return a patch with which a check covers its whole request, however slow the machine is."""
+    return mock.patch.object(checks, "MIN_COVER_TIME", 600)
 
 
 def never(*_):

@@ -23,12 +23,13 @@ from django.test import Client, SimpleTestCase, TestCase, override_settings
 from django.urls import path
 from django.views.decorators.cache import cache_page
 
+from klatch.cache.memory import MemoryClient
+from klatch.client.cluster import Settings
 from klatch.django import KlatchCache, KlatchError, health
 from klatch.django.cache import _Caches
-from klatch.django.checks import check_caches
 
 from .. import NODE
-from .processes import SlowLoad, Tap, give, never, spawn, until
+from .processes import SlowLoad, Tap, give, lasting_checks, never, spawn, until
 
 BACKEND = "klatch.django.KlatchCache"
 urlpatterns = []
@@ -62,9 +63,12 @@ def in_request(function, *args):
 
 class Processes:
     databases = {"default"}  # the signals of a request check the connection
+    in_memory = False
 
     def setUp(self):
-        self.taps = {alias: Tap() for alias in ("default", "other")}
+        self.enterContext(lasting_checks())
+        client = MemoryClient(Settings((NODE,), "", None, 10, False)) if self.in_memory else None
+        self.taps = {alias: Tap(client=client) for alias in ("default", "other")}
         config = {}
         for alias, tap in self.taps.items():
             application = _Caches(self.id()[-100:], in_memory=False)
@@ -85,7 +89,9 @@ class Processes:
 
 class BackendTests(Processes, SimpleTestCase):
     def test_page_of_hits_makes_one_call(self):
-        self.route(lambda _: HttpResponse([cache.get_or_set(1, "a"), cache.get(1), *cache.get_many([1]).values()]))
+        self.route(
+            lambda _: HttpResponse([cache.get_or_set(1, give("a")), cache.get(1), *cache.get_many([1]).values()])
+        )
         self.client.get("/")
         self.tap.calls.clear()
         self.assertEqual(self.client.get("/").content, b"aaa")
@@ -93,7 +99,7 @@ class BackendTests(Processes, SimpleTestCase):
 
     def test_page_of_hits_makes_one_call_under_asgi(self):
         async def view(_):
-            return HttpResponse([await cache.aget_or_set(1, "a", tags=["t"]), await cache.aget(1)])
+            return HttpResponse([await cache.aget_or_set(1, give("a"), tags=["t"]), await cache.aget(1)])
 
         async def visit():
             messages = asyncio.Queue()
@@ -152,20 +158,11 @@ class BackendTests(Processes, SimpleTestCase):
         with request():
             y = self.a.get("y")
             in_request(self.b.delete_many, ["x", "y"]).result()
-            self.a.delete("x")
+            self.a.delete("another")  # makes the request check again
             self.assertIsNone(self.a.get("x"))
             self.a.set("x", y)
-            self.assertEqual(self.a.get("x"), y)
             self.assertEqual(self.everywhere("x"), [None, None])
         self.assertEqual(self.everywhere("x"), [None, None])
-
-    def test_put_after_a_miss_invalidates_nothing(self):
-        with request():
-            self.a.get("k")
-            self.a.set("k", "value")
-            self.assertEqual(self.a.get("k"), "value")
-        self.assertEqual(self.tap.calls, {"check": 1, "get": 1, "put": 1})
-        self.assertEqual(self.b.get("k"), "value")
 
     def test_slow_load_is_not_stored_after_its_invalidation(self):
         for key, context in enumerate((request, contextlib.nullcontext)):
@@ -176,23 +173,6 @@ class BackendTests(Processes, SimpleTestCase):
                 self.a.get("another")
                 self.a.set(key, "old")
             self.assertEqual(self.everywhere(key), [None, None])
-
-    def test_put_that_another_has_overtaken_leaves_neither_value(self):
-        with request():
-            self.a.get("another")
-            in_request(self.b.set, "k", "newer").result()
-            self.a.set("k", "older")
-        self.assertEqual(self.everywhere("k"), [None, None])
-
-    def test_put_that_stays_in_the_process_is_not_kept_after_an_invalidation_of_its_tag(self):
-        for value, tags in [("x" * 200_000, ["t"]), ("small", ["t", *range(300)])]:
-            with request():
-                self.a.get("another")
-                in_request(self.b.invalidate_tag, "t").result()
-                self.a.set("k", value, tags=tags)
-            self.assertFalse(self.a.has_key("k"))
-        self.a.set("k", "x" * 200_000, tags=["t"])
-        self.assertTrue(self.a.has_key("k"))
 
     def test_put_after_a_miss_replaces_another_requests_fill(self):
         with request():
@@ -210,21 +190,13 @@ class BackendTests(Processes, SimpleTestCase):
             self.a.set("k", "new")
         self.assertNotIn("old", self.everywhere("k"))
 
-    def test_put_after_a_miss_replaces_a_different_value_that_stays_in_another_process(self):
-        for key, (padding, tags) in enumerate([("x" * 200_000, []), ("", range(300))]):
-            self.b.get_or_set(key, ("loaded", padding), tags=tags)
+    def test_put_after_a_miss_replaces_a_value_that_stays_in_another_process(self):
+        for key, (padding, tags) in enumerate([("x" * 1_000_000, []), ("", range(300))]):
+            self.b.get_or_set(key, give(("loaded", padding)), tags=tags)
             with request():
                 self.assertIsNone(self.a.get(key))
-                self.a.set(key, ("written", padding), tags=tags)
-            self.assertFalse(self.b.has_key(key))
-
-    def test_processes_keep_their_own_large_values_also_if_each_load_differs(self):
-        for key, load in enumerate([give(0), itertools.count().__next__]):
-            for backend in (self.a, self.b, self.a):
-                with request():
-                    if not backend.has_key(key):
-                        backend.set(key, (load(), "x" * 200_000))
-            self.assertTrue(self.a.has_key(key) and self.b.has_key(key))
+                self.a.set(key, "written")
+            self.assertEqual(self.everywhere(key), ["written", "written"])
 
     def test_put_outside_a_request_invalidates_despite_an_earlier_miss(self):
         self.a.get("k")
@@ -310,9 +282,11 @@ class BackendTests(Processes, SimpleTestCase):
         self.route(cache_page(60)(lambda _: HttpResponse(headers={"Vary": "Color"})))
         self.client.get("/")
         self.addCleanup(self.tap.fail)
-        for failing in (["put", "invalidate"], ["check", "get", "put", "invalidate"]):
+        for failing in (["put", "invalidate"], ["get"], ["check", "get", "put", "invalidate"]):
             self.tap.fail(*failing)
-            self.assertEqual(self.client.get("/", headers={"Color": "red"}).status_code, 200)
+            self.tap.calls.clear()
+            self.assertEqual(self.client.get("/", headers={"Color": str(failing)}).status_code, 200)
+            self.assertEqual(self.tap.calls["fill"] > 0, "get" not in failing)
 
     def test_put_of_the_same_value_after_an_unrelated_miss_changes_its_tags_and_shortens_its_lifetime(self):
         self.a.set_many({"tagged": 1, "brief": 1})
@@ -345,13 +319,33 @@ class BackendTests(Processes, SimpleTestCase):
         self.a.clear()
         self.assertEqual([render("other", 3), render("default", 4)], ["3", "3"])
 
+    def test_fragment_writes_nothing_and_works_in_an_outage(self):
+        engine = Engine(libraries={"cache": "django.templatetags.cache"})
+        template = engine.from_string("{% load cache %}{% cache ttl price ttl %}{{ price }}{% endcache %}")
+        render = request()(lambda ttl, price: template.render(Context({"ttl": ttl, "price": price})))
+        self.assertEqual([render(ttl, price) for ttl in (0, 60) for price in (1, 2)], ["1", "2", "1", "1"])
+        self.assertEqual(self.tap.calls.keys(), {"check", "get", "fill"})
+        self.tap.fail("check", "get", "fill", "put", "invalidate")
+        self.assertEqual([render(ttl, 3) for ttl in (0, 60)], ["3", "3"])
+        self.assertEqual(self.tap.calls.keys(), {"check", "get", "fill"})
+
+    def test_page_that_begins_to_vary_is_cached_for_each_variant(self):
+        headers = {}
+        view = mock.Mock(side_effect=lambda _: HttpResponse(headers={"Vary": "Color"} | headers))
+        self.route(cache_page(60)(lambda request: view(request)))
+        self.client.get("/", headers={"Color": "red"})
+        headers["Vary"] = "Color, Size"
+        for size in "SMSM":
+            self.client.get("/", headers={"Color": "green", "Size": size})
+        self.assertEqual(view.call_count, 3)
+
     def test_changed_class_is_a_miss_and_two_builds_do_not_evict_each_other(self):
-        self.a.set("k", Renamed())
+        self.a.get_or_set("k", Renamed)
         with mock.patch.dict(globals()):
             del globals()["Renamed"]
             with request():
                 self.assertIsNone(self.b.get("k"))
-                self.b.set("k", "new build")
+                self.b.get_or_set("k", give("new build"))
         old, new = self.everywhere("k")
         self.assertEqual((type(old), new), (Renamed, "new build"))
 
@@ -396,13 +390,6 @@ class BackendTests(Processes, SimpleTestCase):
         self.b.invalidate_tag("t")
         self.assertIsNone(self.a.get("k", version=2))
 
-    async def test_counters_and_locks_name_the_redis_port(self):
-        await self.a.aset("k", 1, tags=["t"])
-        for method in ("add", "incr", "decr"):
-            self.assertRaisesRegex(NotImplementedError, rf"{method}\(\).*Redis port", getattr(self.a, method), "k", 1)
-            with self.assertRaisesRegex(NotImplementedError, "Redis port"):
-                await getattr(self.a, f"a{method}")("k", 1)
-
 
 class TransactionTests(Processes, SimpleTestCase):
     """Each thread has its own connection to one SQLite file, and sees only committed rows."""
@@ -425,6 +412,9 @@ class TransactionTests(Processes, SimpleTestCase):
     def price(self, backend):
         return backend.get_or_set("price", lambda: self.sql("SELECT price FROM product")[0], tags=["t"])
 
+    def load_old(self, key, *tags):
+        in_request(lambda: self.b.get_or_set(key, give("old"), tags=tags)).result()
+
     def prices(self):
         """Return what a concurrent request gets in each process."""
 
@@ -446,25 +436,84 @@ class TransactionTests(Processes, SimpleTestCase):
                 self.assertEqual(self.prices(), [old, old])
             self.assertEqual(self.prices(), [old + 1, old + 1])
 
-    def test_put_takes_effect_at_the_commit(self):
+    def test_writes_take_effect_at_once_and_survive_a_rollback(self):
+        self.a.set_many({"count": 1, "deleted": 1})
+        want = {"set": 1, "missed": 1, "lock": 1, "count": 2}
         with request(), transaction.atomic("shop"):
-            self.a.set("k", "value")
-            self.assertEqual(self.a.get("k"), "value")
-            self.assertEqual(self.everywhere("k"), [None, None])
-        self.assertEqual(self.everywhere("k"), ["value", "value"])
+            self.a.set("set", 1)
+            self.a.get("missed")
+            self.a.set("missed", 1)
+            self.a.add("lock", 1)
+            self.a.incr("count")
+            self.a.delete("deleted")
+            self.assertEqual(in_request(self.b.get_many, [*want, "deleted"]).result(), want)
+            transaction.set_rollback(True, "shop")
+        self.assertEqual(self.b.get_many([*want, "deleted"]), want)
 
-    def test_rollback_caches_nothing(self):
-        with request():
-            with transaction.atomic("shop"):
-                self.sql("UPDATE product SET price = 2")
-                self.assertEqual(self.price(self.a), 2)
-                self.a.delete("price")
-                self.a.set("put", 2)
-                self.a.get("filled")
-                self.a.set("filled", 2)
+    def test_rollback_removes_a_load_at_once(self):
+        for context in (request, contextlib.nullcontext):
+            with context():
+                with transaction.atomic("shop"):
+                    self.sql("UPDATE product SET price = 2")
+                    self.assertEqual(self.price(self.a), 2)
+                    transaction.set_rollback(True, "shop")
+                self.assertEqual(self.everywhere("price"), [None, None])
+
+    def test_counter_that_a_load_has_begun_survives_a_rollback(self):
+        for key, has_changes in enumerate((False, True)):
+            with request(), transaction.atomic("shop"):
+                if has_changes:
+                    self.a.delete("another")
+                self.a.get_or_set(key, give(0))
+                self.assertEqual(self.a.incr(key), 1)
                 transaction.set_rollback(True, "shop")
-            self.assertEqual(self.a.get_many(["price", "put", "filled"]), {})
-        self.assertEqual(self.b.get_many(["price", "put", "filled"]), {})
+            self.assertEqual(self.everywhere(key), [1, 1])
+
+    def test_repeated_delete_does_not_release_the_next_holders_lock(self):
+        for rollback in (False, True):
+            with request(), transaction.atomic("shop"):
+                self.assertTrue(self.a.add(rollback, "first"))
+                self.assertTrue(self.a.delete(rollback))
+                self.assertTrue(in_request(self.b.add, rollback, "second").result())
+                transaction.set_rollback(rollback, "shop")
+            self.assertEqual(self.everywhere(rollback), ["second", "second"])
+
+    def test_repeated_delete_removes_another_requests_set_after_a_miss(self):
+        with request(), transaction.atomic("shop"):
+            self.a.delete("k")
+            in_request(lambda: self.b.get("k") or self.b.set("k", "old")).result()
+            self.assertEqual((self.a.get("k"), self.everywhere("k")), (None, ["old", "old"]))
+        self.assertEqual(self.everywhere("k"), [None, None])
+
+    def test_own_set_cancels_the_repeated_delete_only_if_it_commits(self):
+        for rollback, want in [(None, "new"), ("savepoint", None), ("all", None)]:
+            with request(), transaction.atomic("shop"):
+                self.a.delete("k")
+                with transaction.atomic("shop"):
+                    self.assertIsNone(self.a.get("k"))
+                    self.a.set("k", "new")
+                    self.assertEqual(self.a.get("k"), "new")
+                    transaction.set_rollback(rollback == "savepoint", "shop")
+                transaction.set_rollback(rollback == "all", "shop")
+            self.assertEqual(self.everywhere("k"), [want, want])
+
+    def test_own_set_that_is_dropped_does_not_cancel_the_repeated_delete(self):
+        with request(), transaction.atomic("shop"):
+            self.sql("UPDATE product SET price = 2")
+            self.a.delete("price")
+            self.a.get("price")
+            in_request(self.b.delete, "price").result()
+            self.a.set("price", 2)
+            self.assertEqual(self.prices(), [1, 1])
+        self.assertEqual(self.prices(), [2, 2])
+
+    def test_withheld_load_is_reused_until_somebody_invalidates_it(self):
+        with request(), transaction.atomic("shop"):
+            self.a.delete("k")
+            self.assertEqual([self.a.get_or_set("k", load, tags=["t"]) for load in (give(1), never)], [1, 1])
+            in_request(self.b.invalidate_tag, "t").result()
+            self.a.delete("another")  # makes the request check again
+            self.assertEqual(self.a.get_or_set("k", give(2)), 2)
 
     def test_load_after_an_invalidation_of_another_key_waits_for_the_commit(self):
         for rollback, want in [(True, None), (False, 2)]:
@@ -483,14 +532,20 @@ class TransactionTests(Processes, SimpleTestCase):
             self.price(self.a)
             self.assertEqual(self.everywhere("price"), [1, 1])
 
-    def test_rollback_of_a_savepoint_discards_only_its_puts(self):
+    def test_rollback_of_a_savepoint_removes_its_loads_and_keeps_the_earlier_deletes(self):
         with request(), transaction.atomic("shop"):
-            self.a.set("outer", 1)
             with transaction.atomic("shop"):
-                self.a.set("inner", 2)
+                self.a.get_or_set("shared", give(2))
                 transaction.set_rollback(True, "shop")
-            self.assertEqual(self.a.get_many(["outer", "inner"]), {"outer": 1})
-        self.assertEqual(self.b.get_many(["outer", "inner"]), {"outer": 1})
+            self.sql("UPDATE product SET price = 2")
+            self.a.delete("price")
+            for _ in range(2):
+                with transaction.atomic("shop"):
+                    self.a.get_or_set("withheld", give(2))
+                    transaction.set_rollback(True, "shop")
+                self.assertEqual(self.a.get_many(["shared", "withheld"]), {})
+            self.assertEqual(self.prices(), [1, 1])
+        self.assertEqual(self.b.get_many(["shared", "withheld", "price"]), {})
 
     def test_transaction_reads_only_the_puts_that_it_has_not_invalidated(self):
         with transaction.atomic("shop"):
@@ -508,66 +563,49 @@ class TransactionTests(Processes, SimpleTestCase):
         with transaction.atomic("shop"):
             self.a.invalidate_tag("t")
             threading.Timer(0.05, slow.finish.set).start()
-            self.assertEqual(self.a.get_or_set("k", "new"), "new")
+            self.assertEqual(self.a.get_or_set("k", give("new")), "new")
 
-    def test_write_waits_for_the_transactions_of_all_databases(self):
+    def test_delete_is_repeated_after_the_transactions_of_all_databases(self):
         for outer, inner in itertools.permutations(("default", "shop")):
-            self.a.set("k", "old")
             with transaction.atomic(outer):
                 with transaction.atomic(inner):
                     self.a.delete("k")
+                self.load_old("k")
                 self.assertEqual((self.a.get("k"), self.everywhere("k")), (None, ["old", "old"]))
             self.assertEqual(self.everywhere("k"), [None, None])
 
-    def test_invalidation_survives_a_failed_hook_of_the_application(self):
-        self.b.set("k", "old")
+    def test_repeated_delete_survives_a_failed_hook_of_the_application(self):
         with self.assertRaises(AssertionError), request(), transaction.atomic("shop"):
             transaction.on_commit(never, "shop")
             self.a.delete("k")
+            self.load_old("k")
         self.assertIsNone(self.b.get("k"))
 
-    def test_failed_invalidation_is_reported_and_loses_no_later_one(self):
-        self.b.set_many({1: "old", 2: "old"})
-        self.tap.fail("invalidate")
-        with self.assertRaises(KlatchError), transaction.atomic("shop"):
-            self.a.delete(1)
-            self.a.delete(2)
-        self.tap.fail()
-        until(lambda: not self.b.get_many([1, 2]))
-
-    def test_failed_invalidation_skips_no_hook_of_the_application_and_loses_no_put(self):
-        self.b.set_many({"deleted": "old", "put": "old"})
-        self.tap.fail("invalidate")
+    def test_failed_repeat_is_reported_and_retried_and_skips_no_hook_of_the_application(self):
         hook = mock.Mock()
         with self.assertRaises(KlatchError), transaction.atomic("shop"):
             transaction.on_commit(hook, "shop")
             self.a.delete("deleted")
-            self.a.set("put", "new")
-            transaction.on_commit(hook, "shop")
-        self.assertEqual(hook.call_count, 2)
-        self.tap.fail()
-        until(lambda: not self.b.get_many(["deleted", "put"]))
-
-    def test_failed_invalidation_is_logged_if_a_savepoint_was_rolled_back_last(self):
-        self.tap.fail("invalidate")
-        self.addCleanup(self.tap.fail)
-        hook = mock.Mock()
-        with self.assertLogs("klatch", "ERROR"), transaction.atomic("shop"):
-            self.a.delete("k")
+            self.a.invalidate_tag("t")
+            self.load_old("deleted")
+            self.load_old("tagged", "t")
             with transaction.atomic("shop"):
                 transaction.set_rollback(True, "shop")
             transaction.on_commit(hook, "shop")
-        hook.assert_called_once()
+            self.tap.fail("put", "invalidate")
+        self.assertEqual(hook.call_count, 2)
+        self.tap.fail()
+        until(lambda: not self.b.get_many(["deleted", "tagged"]))
 
-    def test_earlier_hook_of_the_application_runs_after_the_writes(self):
-        self.a.set("deleted", "old")
-        seen = []
-        with request(), transaction.atomic("shop"):
-            transaction.on_commit(lambda: self.a.get("unrelated"), "shop")
-            transaction.on_commit(lambda: seen.extend(map(self.everywhere, ["deleted", "put"])), "shop")
-            self.a.delete("deleted")
-            self.a.set("put", "new")
-        self.assertEqual(seen, [[None, None], ["new", "new"]])
+    def test_transaction_that_only_reads_ends_without_an_error_in_an_outage(self):
+        self.addCleanup(self.tap.fail)
+        self.tap.fail("put", "fill", "invalidate")
+        for rollback in (False, True):
+            with request(), transaction.atomic("shop"):
+                self.assertEqual(self.a.get_or_set(f"loaded{rollback}", give(1)), 1)
+                self.assertIsNone(self.a.get("k"))
+                self.a.set("k", 1)
+                transaction.set_rollback(rollback, "shop")
 
     def test_earlier_hook_does_not_get_an_old_value_that_was_read_before_the_commit(self):
         seen = []
@@ -597,44 +635,33 @@ class TransactionTests(Processes, SimpleTestCase):
             self.a.set("k", "old")
         self.assertEqual(self.everywhere("k"), ["old", "old"])
 
-    def test_commit_sends_its_writes_together_and_the_last_of_a_key_counts(self):
+    def test_transaction_has_one_hook_and_repeats_its_deletes_together(self):
         with request(), transaction.atomic("shop"):
-            self.a.get(0)
+            self.a.delete("first")
             for key in range(20):
-                self.a.set(key, "deleted")
-                self.a.delete(key)
-                self.a.set("put", key)
-        self.assertEqual(self.tap.calls["invalidate"], 1)
-        self.assertEqual(self.tap.calls["put"], 2)  # one for the fill of key 0, and one for the rest
-        for backend in (self.a, self.b):
-            self.assertEqual(backend.get_many([*range(20), "put"]), {"put": 19})
+                with transaction.atomic("shop"):
+                    self.a.delete(key)
+                    transaction.set_rollback(key % 2 == 0, "shop")
+            self.assertEqual(len(connections["shop"].run_on_commit), 1)
+            self.tap.calls.clear()
+        self.assertEqual(self.tap.calls["put"], 1)
 
-    def test_commit_omits_the_puts_of_savepoints_that_were_rolled_back_first_and_last(self):
-        def put_and_roll_back(key):
-            with transaction.atomic("shop"):
-                self.a.set(key, 1)
-                transaction.set_rollback(True, "shop")
-
-        with transaction.atomic("shop"):
-            put_and_roll_back("first")
-            self.a.set("kept", 1)
-            put_and_roll_back("last")
-        self.assertEqual(self.b.get_many(["first", "kept", "last"]), {"kept": 1})
-
-    def test_without_autocommit_a_write_in_atomic_waits_until_it_is_on_again(self):
-        self.a.set_many({"inside": "old", "after": "old"})
+    def test_without_autocommit_a_delete_in_atomic_is_repeated_when_it_is_on_again(self):
         transaction.set_autocommit(False, "shop")
         with transaction.atomic("shop"):
-            self.a.delete("inside")
+            self.a.delete("k")
+        self.load_old("k")
         transaction.commit("shop")
-        self.a.delete("after")
-        self.assertEqual([self.everywhere("inside"), self.everywhere("after")], [["old", "old"], [None, None]])
         transaction.set_autocommit(True, "shop")
-        self.assertEqual(self.everywhere("inside"), [None, None])
+        self.assertEqual(self.everywhere("k"), [None, None])
 
     def test_write_fails_before_the_commit_if_django_keeps_its_hooks_elsewhere(self):
         with transaction.atomic("shop"), mock.patch.object(connections["shop"], "on_commit"):
             self.assertRaisesRegex(ImproperlyConfigured, "transactions of Django", self.a.delete, "k")
+
+
+class InMemoryTransactionTests(TransactionTests):
+    in_memory = True
 
 
 @override_settings(CACHES={"default": {"BACKEND": BACKEND, "LOCATION": "tests", "OPTIONS": {"IN_MEMORY": True}}})
@@ -658,12 +685,12 @@ class NeverCommittedTests(TestCase):
 
     test_second = test_first
 
-    def test_rollback_discards_a_put_although_a_test_still_has_its_hooks(self):
+    def test_rollback_discards_a_load_although_a_test_still_has_its_hooks(self):
         with transaction.atomic():
             with self.captureOnCommitCallbacks() as self.hooks:
-                cache.set("put", 1)
+                cache.get_or_set("loaded", give(1))
             transaction.set_rollback(True)
-        self.assertIsNone(cache.get("put"))
+        self.assertIsNone(cache.get("loaded"))
 
     def test_write_does_not_change_which_hooks_a_test_captures(self):
         transaction.on_commit(never)
@@ -720,15 +747,3 @@ class SettingsTests(SimpleTestCase):
         for location in ("", "redis://cache:6379/0", "cache:11211", ["a", "b"]):
             self.assertRaisesRegex(ImproperlyConfigured, "LOCATION must name", KlatchCache, location, {})
         self.assertRaisesRegex(ImproperlyConfigured, "OPTIONS db", KlatchCache, "shop", {"OPTIONS": {"db": 1}})
-
-    def test_system_checks_warn_of_throttling_and_cached_sessions(self):
-        for options, want in [
-            ({}, []),
-            ({"REST_FRAMEWORK": {"DEFAULT_THROTTLE_CLASSES": ["Throttle"]}}, ["klatch.W003"]),
-            ({"REST_FRAMEWORK": {"DEFAULT_THROTTLE_RATES": {"anon": "9/day"}}}, ["klatch.W003"]),
-            ({"SESSION_ENGINE": "django.contrib.sessions.backends.cached_db"}, ["klatch.W004"]),
-        ]:
-            with self.settings(**options):
-                self.assertEqual(check_caches(), [])
-                with self.settings(CACHES={"default": {"BACKEND": BACKEND, "LOCATION": "shop"}}):
-                    self.assertEqual([message.id for message in check_caches()], want)

@@ -11,13 +11,16 @@ import threading
 import time
 import traceback
 import warnings
+from datetime import date
+from http import HTTPStatus
 from pathlib import Path
+from typing import Annotated
 from unittest import IsolatedAsyncioTestCase, TestCase, mock
 from uuid import UUID
 
 import flask
 import httpx
-from fastapi import FastAPI
+from fastapi import Depends, FastAPI
 
 import klatch.flask
 from klatch.cache import ASGIMiddleware, Caches, KlatchError, checks, flight, owners
@@ -28,8 +31,8 @@ from klatch.client import Client
 from klatch.client.cluster import Settings
 
 from .. import NODE, start_node
-from ..fake_nodes import FakeNode, ok, problem, respond
-from .processes import Process, SlowLoad, give, never, spawn, until
+from ..fake_nodes import Clock, FakeNode, ok, problem, respond
+from .processes import Process, SlowLoad, give, lasting_checks, never, spawn, until
 
 
 def each(value):
@@ -44,7 +47,17 @@ class Renamed:
     """A class that a test removes, as a release may."""
 
 
+class OneWayError(Exception):
+    """It can be pickled, but unpickling calls its constructor with one argument."""
+
+    def __init__(self, code, detail):
+        super().__init__(detail)
+
+
 class Base(TestCase):
+    def setUp(self):
+        self.enterContext(lasting_checks())
+
     def two(self, name="", **options):
         return Process(self.id() + name, **options), Process(self.id() + name, **options)
 
@@ -90,8 +103,18 @@ class CacheTests(Base):
             a.cache.invalidate("own")
             self.assertEqual(a.cache.get("own", give("new")), "new")
             b.cache.invalidate("other")
-            with mock.patch.object(checks, "COVER_TIME", 0):
+            self.assertEqual(a.cache.get("other", never), "old")
+            with mock.patch.object(checks, "time", mock.Mock(monotonic=lambda: time.monotonic() + 601)):
                 self.assertEqual(a.cache.get("other", give("new")), "new")
+
+    def test_check_covers_ten_times_its_duration_within_bounds(self):
+        a, _ = self.two()
+        clock = self.enterContext(mock.patch.object(checks, "time", Clock()))
+        self.enterContext(mock.patch.object(checks, "MIN_COVER_TIME", 0.1))
+        for duration, want in {0: 0.1, 0.05: 0.5, 1: 3}.items():
+            a.after = lambda _, duration=duration: clock.sleep(duration)
+            check = Request().check(a.cache._table().application)
+            self.assertAlmostEqual(check.covers_until - check.sent_at, want)
 
     def test_work_that_outlives_a_request_does_not_use_its_check(self):
         a, b = self.two()
@@ -229,7 +252,6 @@ class CacheTests(Base):
     def test_waiters_get_the_error_of_a_failed_load(self):
         a, _ = self.two()
         self.enterContext(mock.patch.object(flight, "FIRST_TERM", 60))
-        self.enterContext(mock.patch.object(checks, "COVER_TIME", 60))
         slow = SlowLoad(OSError("no database"))
         self.addCleanup(slow.finish.set)
         with Request():  # so that all reads have the same check
@@ -284,12 +306,68 @@ class CacheTests(Base):
 
     def test_value_that_is_too_large_to_share_stays_in_the_process_and_is_invalidated(self):
         a, b = self.two()
-        large = "x" * 200_000
+        large = "x" * 1_000_000
         a.cache.get("k", give(large))
         self.assertEqual(a.cache.get("k", never), large)
         self.assertEqual(b.cache.get("k", give("own")), "own")
         b.cache.invalidate("k")
         self.assertEqual(a.cache.get("k", give("new")), "new")
+
+    def test_value_of_900_kib_is_shared(self):
+        a, b = self.two()
+        values = a.cache.get_many(range(3), each(os.urandom(900 << 10)))
+        self.assertEqual(b.cache.get_many(range(3), never), values)
+
+    def test_values_come_back_as_they_were(self):
+        a, b = self.two()
+        values = [0, -(2**63), 2**63 - 1, 2**63, True, HTTPStatus.OK, 1.0, "1", b"1", {"blocked": {7}}, date.max, (1,)]
+        for key, value in enumerate(values):
+            reads = [a.cache.get(key, give(value)), a.cache.get(key, never), b.cache.get(key, never)]
+            self.assertEqual([(type(read), read) for read in reads], [(type(value), value)] * 3)
+
+    def test_value_that_would_not_come_back_is_refused(self):
+        a, _ = self.two()
+        self.assertRaisesRegex(TypeError, "OneWayError.*does not unpickle", a.cache.get, 1, give(OneWayError(1, 2)))
+
+    def test_value_may_have_no_tags_or_the_tag_none(self):
+        for tags in (None, [None], [None, "tea"]):
+            a, b = self.two(str(tags), tags=give(tags))
+            a.cache.get("k", give("old"))
+            self.assertEqual(b.cache.get("k", never), "old")
+            b.cache.invalidate_tag(None)
+            self.assertEqual(a.cache.get("k", give("new")), "new" if tags else "old")
+
+    def test_service_with_another_secret_key_invalidates_a_cache_of_the_same_name(self):
+        shop, accounts = Process(self.id(), "shop's"), Process(self.id(), "accounts'")
+        shop.cache.get("ann", give("old"))
+        accounts.cache.invalidate("ann")
+        self.assertEqual(shop.cache.get("ann", give("new")), "new")
+
+    def test_load_is_neither_kept_nor_sent_if_its_get_has_failed(self):
+        a, _ = self.two()
+        a.fail("get")
+        with Request():
+            self.assertEqual([a.cache.get("k", give(value)) for value in "ab"], ["a", "b"])
+        self.assertEqual(a.calls["fill"], 0)
+
+    def test_decorator_takes_a_key_function_for_a_method(self):
+        a, b = self.two()
+        prices = iter(range(10))
+
+        class Catalog:
+            @a.cache.cached(key=lambda self, id: id)
+            def price(self, id):
+                return next(prices)
+
+            @b.cache.cached
+            def without_key(self, id):
+                pass
+
+        self.assertEqual([Catalog().price(7), Catalog().price(id=7), Catalog().price(8)], [0, 0, 1])
+        b.cache.invalidate(7)
+        self.assertEqual(Catalog().price(7), 2)
+        self.assertRaisesRegex(TypeError, r"not Catalog.*cached\(key=", Catalog().without_key, 7)
+        self.assertRaisesRegex(ValueError, "key must be a function", a.cache.cached, key="id")
 
     def test_values_expire_everywhere(self):
         a, b = self.two(ttl=0.2)
@@ -332,7 +410,7 @@ class CacheTests(Base):
                 a.cache.get(key, give("genuine"))
             with mock.patch("pickle.loads") as loads:
                 self.assertEqual(b.cache.get(key, give("loaded")), "loaded")
-            loads.assert_not_called()
+            self.assertNotIn(mock.call(data), loads.call_args_list)
 
     def test_unreadable_value_is_a_miss_and_two_builds_do_not_evict_each_other(self):
         old, new = self.two()
@@ -386,7 +464,8 @@ class CacheTests(Base):
 
     def test_check_waits_for_the_rate_limit(self):
         checked = respond(200, {"source": "node", "epoch": 0, "reset": True})
-        node = FakeNode("node", [problem(429, "rate-limited"), checked, ok], None)
+        missed = respond(200, {"items": [{"status": "load"}]})
+        node = FakeNode("node", [problem(429, "rate-limited"), checked, missed, ok], None)
         self.addCleanup(node.shutdown)
         caches = Caches(self.id(), "secret", nodes=[str(node)], discovery=False)
         self.addCleanup(caches._get_client().cluster.close)
@@ -616,7 +695,6 @@ class AsyncTests(Base, IsolatedAsyncioTestCase):
             self.assertEqual(load.count, 1)
 
     @mock.patch.object(flight, "FIRST_TERM", 60)
-    @mock.patch.object(checks, "COVER_TIME", 60)
     async def test_timeout_of_one_caller_is_not_the_error_of_another(self):
         for late in ("loader", "waiter"):
             a, _ = self.two(late)
@@ -689,6 +767,28 @@ class AsyncTests(Base, IsolatedAsyncioTestCase):
         await asyncio.gather(*(a.cache.aget(key, AsyncLoad(key)) for key in range(100)))
         self.assertEqual((a.calls["get"], a.calls["fill"]), (100, 100))
         self.assertLessEqual(max(in_flight), owners.MAX_CALLS + owners.MAX_WAITING + 1)
+
+    async def test_decorator_takes_a_key_function_for_a_route_with_a_dependency(self):
+        a, b = self.two()
+        app = FastAPI()
+        prices = iter(range(10))
+        database = Annotated[object, Depends(lambda: prices)]
+
+        @app.get("/loop/{id}")
+        @a.cache.cached(key=lambda id, **_: id)
+        async def on_loop(id: int, db: database):
+            return next(db)
+
+        @app.get("/thread/{id}")
+        @b.cache.cached(key=lambda id, db: id)
+        def in_thread(id: int, db: database):
+            return next(db)
+
+        async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://test") as browser:
+            paths = ["/loop/7", "/thread/7", "/thread/8", "/loop/8"]
+            self.assertEqual([(await browser.get(path)).json() for path in paths], [0, 0, 1, 1])
+            await a.cache.ainvalidate(7)
+            self.assertEqual([(await browser.get(path)).json() for path in paths], [2, 2, 1, 1])
 
     async def test_fastapi_request_makes_one_call(self):
         a, _ = self.two()

@@ -1,0 +1,176 @@
+"""Reads and writes for a framework that has no load function, and calls get and then set."""
+
+import math
+import time
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import NamedTuple
+
+from cachetools import LRUCache
+
+from ..client.cluster import logger
+from .checks import Check
+from .owners import MAX_TAGS, Fields
+from .purges import Entry
+from .requests import AFTERMATH, Request
+from .scopes import Name
+from .table import MAX_TTL, Found, Table
+from .values import Data
+from .writes import Write, send
+
+MAX_REMEMBERED = 10_000  # misses, and as many written scopes
+
+
+class Value(NamedTuple):
+    """What a key is set to."""
+
+    data: Data
+    tags: tuple[str, ...]  # as scopes
+    ttl: float
+
+
+class Miss(NamedTuple):
+    request: Request
+    item: Fields  # the owner's response, which may be "private" or "failed"
+    expires: float = math.inf
+
+
+class Caller:
+    """The use of one cache by one web request, or by a thread outside a request.
+
+    A caller misses a key, loads a row, and sets the key. If somebody changes the row and deletes the key meanwhile, the
+    set must not bring the old row back. So the caller remembers its misses, and tells the owner when each happened.
+    """
+
+    def __init__(self, table: Table, in_request: bool) -> None:
+        self.table = table
+        self.in_request = in_request
+        # For each page or fragment that Django has missed, whether its owner has responded. See django/pages.py.
+        self.pages: dict[str, bool] = {}
+        self._misses: LRUCache[Name, Miss] = LRUCache(MAX_REMEMBERED)
+        # For each scope that the caller has invalidated or written, the serial number of the last check before that.
+        self._written: LRUCache[str, int] = LRUCache(MAX_REMEMBERED)
+
+    def hit(self, request: Request, name: Name) -> Found | None:
+        """Return a key's value if look_up would find it without a call."""
+        found = self.table.hit_without_call(request, name)
+        if found and self._misses:
+            self.take_miss(name)
+        return found
+
+    def look_up(self, request: Request, names: Collection[Name]) -> dict[Name, Found]:
+        """Return the values that this process or the owners have. Take no lease, and wait for no load."""
+        check = request.check(self.table.application)
+        found = self.table.hits(request, names, check)
+        missing: dict[Name, Fields] = {name: {"failed": True} for name in names if name not in found}
+        if missing and check.purges:
+            shared, missing = self.table.peek(list(missing))
+            found |= shared
+        with self.table.application.lock:
+            for name in found:
+                self._misses.pop(name, None)
+            for name, item in missing.items():
+                self.add_miss(request, name, item)
+        return found
+
+    def add_miss(self, request: Request, name: Name, item: Fields) -> None:
+        # A worker's thread runs one job after another, and yesterday's miss has nothing to do with today's set.
+        expires = math.inf if self.in_request else time.monotonic() + AFTERMATH
+        with self.table.application.lock:
+            self._misses[name] = Miss(request, item, expires)
+
+    def has_failed(self, name: Name) -> bool:
+        """Report whether an outage has caused the caller's miss of a key."""
+        with self.table.application.lock:
+            return name in self._misses and bool(self._misses[name].item.get("failed"))
+
+    def take_miss(self, name: Name) -> Miss | None:
+        """Return and forget the caller's miss of a key, unless the caller has hit or written the key since."""
+        with self.table.application.lock:
+            miss: Miss | None = self._misses.pop(name, None)
+        return miss if miss and time.monotonic() < miss.expires else None
+
+    def set(self, request: Request, values: Mapping[Name, Value], misses: Mapping[Name, Miss]) -> list[Name]:
+        """Write values, and return the keys that their owners have stored.
+
+        Only a value that follows none of the misses can cause a KlatchError, or a ValueError if it is too large.
+        """
+        writes: dict[tuple[str, bool, int], Write] = {}
+        refusals = []
+        for name, value in values.items():
+            miss = misses.get(name)
+            item = self.table.item_of(name, *value)
+            if miss and miss.item.get("failed") and self.in_request:
+                self.table.retry([item["key"]])  # an outage has caused the miss, so the page must not wait for a call
+                continue
+            since = self._since(miss.request, self.table.scopes_of(name) + value.tags) if miss else None
+            is_too_large = "digest" in item and value.ttl > 0
+            if is_too_large and miss:
+                logger.warning("klatch: %s", refusal_of(name, value))
+            elif is_too_large:
+                refusals.append(refusal_of(name, value))
+            # Without a check from before its miss, nobody can tell whether a delete has overtaken the value.
+            is_undated = since and (not since.purges or since.purges is not self.table.application.checks.purges)
+            op = "put" if miss else "set"
+            if value.ttl <= 0 or is_too_large or is_undated:
+                op, item, since = "delete", {"key": item["key"]}, None
+            group = (op, bool(miss), since.serial if since else 0)
+            writes.setdefault(group, Write(op, {}, since, quiet=bool(miss))).items[name] = item
+        stored = self._send_all(request, list(writes.values()))
+        if refusals:
+            raise ValueError(refusals[0])
+        return stored
+
+    def send(self, request: Request, write: Write) -> list[Fields]:
+        """Run a write, and return its results."""
+        try:
+            return send(self.table, request, write)
+        finally:
+            self._note_written(item["key"] for item in write.items.values())
+
+    def invalidate(self, scopes: Sequence[str]) -> None:
+        try:
+            self.table.invalidate(scopes)
+        finally:
+            self._note_written(scopes)
+
+    def entry_of(self, name: Name, value: Value, check: Check) -> Entry:
+        """Return the entry for a value that is as new as a check."""
+        scopes = self.table.scopes_of(name) + value.tags
+        return Entry(value.data, scopes, check.purges, check.epoch, time.monotonic() + min(value.ttl, MAX_TTL))
+
+    def _send_all(self, request: Request, writes: Sequence[Write]) -> list[Name]:
+        """Run sets and deletes, and return the stored keys. If one fails, retry the rest as invalidations too."""
+        stored = []
+        for index, write in enumerate(writes):
+            try:
+                results = zip(write.items, self.send(request, write), strict=False)
+            except BaseException:
+                self.table.retry([item["key"] for later in writes[index + 1 :] for item in later.items.values()])
+                raise
+            stored += [name for name, result in results if result["status"] == "stored"]
+        return stored
+
+    def _since(self, request: Request, scopes: Sequence[str]) -> Check:
+        """Return the check after which somebody's delete of one of the scopes drops a set.
+
+        That is the request's first, because the value may be built from anything that the request has read. But the
+        caller's own deletes must not count.
+        """
+        application = self.table.application
+        with application.lock:
+            written = max(self._written.get(scope, 0) for scope in scopes)
+        return request.first_check_after(application, written)
+
+    def _note_written(self, scopes: Iterable[str]) -> None:
+        application = self.table.application
+        with application.lock:
+            self._written.update(dict.fromkeys(scopes, application.checks.serial))
+
+
+def refusal_of(name: Name, value: Value) -> str:
+    """Say why the nodes would not take a value. The key is cut short, because its end may be a secret."""
+    size = len(value.data) if isinstance(value.data, bytes) else 8
+    return (
+        f"cannot store the key {str(name)[:32]!r}, whose value has {size:,} bytes and {len(value.tags)} tags; the "
+        f"limits are 900 KiB and {MAX_TAGS}. get_or_set with a function keeps a larger value in each process."
+    )
