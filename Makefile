@@ -273,6 +273,11 @@ test-django-cache: build ## run Django's own tests of cache backends on klatch's
 	tar -xzf bin/python/[Dd]jango-*.tar.gz -C bin/django-tests --strip-components=2 --wildcards '*/tests/cache/*'
 	export PYTHONPATH=$(CURDIR)/bin/django-tests && $(PYTHON) unittest tests.cache.django_suite
 
+.PHONY: test-django-libraries
+test-django-libraries: build ## run libraries, hot keys and outages on Django's cache, beside Redis (ARGS=test_faults)
+	$(call need,redis-server bin/django-libraries/installed)
+	cd test/applications/django-libraries && $(CURDIR)/bin/django-libraries/bin/python -m unittest $(ARGS)
+
 .PHONY: test-java
 test-java: build ## run all tests of the Java client, on Tomcat 9, 10.1 and 11 and Spring Boot 2.7, 3 and 4 (ARGS=-Dsequences=1000)
 	$(call need,mvn)

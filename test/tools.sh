@@ -190,6 +190,15 @@ install_django_tests() { # ENVIRONMENT
 		--strip-components=2 --wildcards '*/tests/sessions_tests/*'
 }
 
+# install_django_libraries installs the libraries that use Django's cache, apart from the client's own environment.
+install_django_libraries() {
+	local requirements=test/applications/django-libraries/requirements.txt prefix=bin/django-libraries
+	! cmp -s $requirements $prefix/installed || return 0
+	bin/python/bin/python -m venv --clear $prefix
+	$prefix/bin/python -m pip -q --disable-pip-version-check install -r $requirements
+	cp $requirements $prefix/installed
+}
+
 # install_runtimes installs one set of versions for test/runtimes.sh. Each list is separated by spaces.
 # shellcheck disable=SC2086
 install_runtimes() { # NAME CONDA_PACKAGES PYPI_PACKAGES NPM_PACKAGES
@@ -345,6 +354,7 @@ npm_install bin/pouchdb pouchdb-server@4 # a CouchDB-compatible server
 fetch_java_quick_start
 fetch_shop_libraries
 install_opentelemetry
+install_django_libraries
 npm_install bin/keyv @keyv/redis@5.1.6 @redis/client@5.12.5 keyv@5.6.0
 npm_install bin/old-stores express-session@1.19.0 connect-mongo@6.0.0 mongodb@7.10.1 connect-pg-simple@10.0.0 pg@8.23.1 \
 	session-file-store@1.5.0
