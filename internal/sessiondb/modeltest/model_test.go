@@ -586,6 +586,10 @@ func (m *model) bind(r *request, user string, keepSecret bool) status {
 
 // unbind is a logout that keeps the secret and the values. If it cannot do so at once, it ends the session.
 func (m *model) unbind(r *request) status {
+	if r.repeatsLogout() && !m.lockedOut(r) {
+		m.unbindAgain(r)
+		return ok
+	}
 	if !r.secret.live() || !r.early || m.lockedOut(r) {
 		m.end(r)
 		r.loggedOut = true
@@ -594,6 +598,24 @@ func (m *model) unbind(r *request) status {
 	m.store(r.secret, r.validateLogout(change{}))
 	m.setUser(r, "")
 	return ok
+}
+
+// repeatsLogout reports whether another request has already unbound the user that r has read.
+func (r *request) repeatsLogout() bool {
+	k := r.knows
+	return r.secret.live() && r.secret.user == "" && k.secret == r.secret && k.user != "" && k.changed
+}
+
+// unbindAgain keeps the session. No request in flight may undo this logout, but those that could save still can.
+func (m *model) unbindAgain(r *request) {
+	s := r.secret
+	for _, other := range m.inFlight {
+		other.unbound = other.unbound || (other.secret == s && !other.loaded)
+		other.knows.changed = other.knows.changed || other.knows.secret == s
+	}
+	m.revise(s)
+	r.see(s)
+	r.early = true
 }
 
 // setUser sets the user in place. After a change, no other request in flight can write to the session.

@@ -68,6 +68,11 @@ func TestRareScenariosAgreeWithTheModel(t *testing.T) {
 			start(2, middleware), start(3, middleware), do(3, load), logoutUser,
 			do(3, logout), write(3, save, set("b")), logIn(3, nothing), do(3, respond),
 		}},
+		"a second unbind keeps the session, and neither request may undo it": {1, []step{
+			start(2, plainAPI), start(3, clientAPI), start(4, middleware), do(2, unbind), do(3, unbind),
+			write(2, save, set("b")), write(3, save, set("c")), write(4, save, set("c")),
+			logIn(2, nothing), logIn(3, nothing),
+		}},
 		"a logout counts although another request has unbound the user": {1, []step{
 			start(2, plainAPI), start(3, plainAPI), do(2, unbind), do(2, logout), do(3, logout), logIn(2, nothing),
 		}},

@@ -148,10 +148,17 @@ func (r Rules) Transition(read Fetched, t *Transition) (Plan, error) {
 
 	p := Plan{StartsOver: startsOver, LogsOut: t.LogsOut() && current && !startsOver && old[0].Value.User != ""}
 	var base Stored
-	if t.InPlace {
+	switch {
+	case t.repeatsLogout(old):
+		// The save is not remembered, so a retry comes here again. A retry that found its first attempt would pass for
+		// the request that has removed the user, which may log in again.
+		base = old[0]
+		p.RepeatsLogout = true
+		r.advanceUnbound(next)
+	case t.InPlace:
 		base = old[0]
 		rememberSave(next, t.ID)
-	} else {
+	default:
 		r.issue(next, old, t, startsOver)
 		// Only a session that inherits nothing joins the current epoch. Any other keeps the old session's epoch, so
 		// that a concurrent LogoutAll ends it too.
@@ -248,8 +255,8 @@ func inherit(read Fetched, t *Transition, repeats repetition) (next *proto.Sessi
 	early := view.AccessTo(own) != MayRead
 	// What the tombstone of a revoked session keeps must not outlast a LogoutAll.
 	revoked := own.IsRevoked() && own.TenantEpoch == read.Epoch
-	// A login form that keeps the secret was submitted twice, and the other request has already set the same user.
-	submittedTwice := t.KeepSecret && t.User == own.User
+	// A login or logout that keeps the secret was submitted twice, and the other request has already changed the user.
+	submittedTwice := (t.KeepSecret && t.User == own.User) || t.repeatsLogout(old)
 	// After an automatic login, a request that has seen an empty session must not copy the guest's values.
 	sawNothing := view.Hidden && own.isAlias() && own.End.Repeat != nil
 	next = own.Clone()
@@ -257,7 +264,7 @@ func inherit(read Fetched, t *Transition, repeats repetition) (next *proto.Sessi
 	case !isLogin && (!own.IsLive() || !early && !submittedTwice):
 		// If the ID has ended, going on would undo a logout, or turn an old cookie into a lasting one. If the user has
 		// changed in place, the request would act on a login that it has never seen. A double submit is exempt from the
-		// latter, because it asks for the user that the session already has.
+		// latter, because it asks for the user that the session already has, or for none.
 		return nil, false, own.Gone()
 	case t.InPlace && own.User != "" && cmp.Or(read.PreviousUser, read.User).Value.RevokesSession(own.Session):
 		// The user has logged out everywhere, which writes only the user's record, so this session has no tombstone
@@ -367,12 +374,17 @@ func (r Rules) changeUser(next *proto.Session, t *Transition) {
 	}
 	next.User = t.User
 	next.Remember = nil
+	next.Nonce = t.Nonce
+	r.advanceUnbound(next)
+}
+
+// advanceUnbound keeps the requests that have read next from logging in; see checkOrigin.
+func (r Rules) advanceUnbound(next *proto.Session) {
 	unbound := Moment(r.Clock.Next(next.Unbound), r.Shared)
 	if !InFuture(next.Unbound, r.Shared) {
 		unbound = max(unbound, next.Unbound+1) // see origin.predatesUserOf
 	}
 	next.Unbound = unbound
-	next.Nonce = t.Nonce
 }
 
 // list binds next to its user, if it has one, and puts it on the user's list in place of its old ID.
@@ -505,7 +517,10 @@ func (t *Transition) ViewAfter(p Plan, saved Stored, secret Secret, random uint6
 	if p.Repeated {
 		next.LastSave = Repeated()
 	}
-	next.Origin = t.nextOrigin(saved.Value, cmp.Or(t.View.Origin.request, requestID(random)))
+	next.Origin = t.View.Origin
+	if !p.RepeatsLogout { // otherwise the request must go on seeing that another one has logged its user out
+		next.Origin = t.nextOrigin(saved.Value, cmp.Or(t.View.Origin.request, requestID(random)))
+	}
 	// Without KeepSecret, SetUser succeeds only for the request that has issued the secret. The view of a retry does
 	// not show that: the first attempt has changed the nonce, so the request's proof no longer matches.
 	provedFresh := t.User != "" && !t.KeepSecret

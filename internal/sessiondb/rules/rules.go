@@ -74,6 +74,8 @@ type Plan struct {
 	Unchanged Stored // the result if there is nothing to write
 	Repeated  bool   // an earlier attempt of the same request has done the work
 
+	RepeatsLogout bool // another request has already logged the user out; see repeatedlogout.go
+
 	// The remaining fields say what follows the commit.
 	Quiet      bool                 // the commit need not wait until its invalidations have been sent
 	Confirm    []proto.Notification // the invalidations that the peers must confirm

@@ -78,7 +78,7 @@ func (r Rules) validateSave(req *Proposal, made edit, records Chain) (Verdict, e
 		return v, nil
 	case c.changesNothing():
 		// The request has nothing to lose, and counts as having run before the others.
-		v.edit = edit{timeouts: made.timeouts, changes: c.made.changes.filter(c.exempt)}
+		v.edit = c.exemptEdit()
 		v.behind = true
 		return v, nil
 	case c.strict:
@@ -144,6 +144,9 @@ func (r Rules) validateTransition(
 	if !conflicts {
 		v.edit = c.merged()
 		return v, nil
+	}
+	if t.repeatsLogout(old) {
+		return c.validateRepeatedLogout(v, attribute)
 	}
 	mayUndo := logsOut || (t.User != "" && t.User != inherited.User)
 	undoes := c.undoesRemoval(inherited.Attributes)
@@ -391,6 +394,11 @@ func (c *comparison) merged() edit {
 		}
 	}
 	return e
+}
+
+// exemptEdit returns the part of the request's edit that takes no part in conflicts.
+func (c *comparison) exemptEdit() edit {
+	return edit{timeouts: c.made.timeouts, changes: c.made.changes.filter(c.exempt)}
 }
 
 // restored returns the edit after which all attributes, except the exempt ones, are the request's own.
