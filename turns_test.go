@@ -107,7 +107,7 @@ func TestTurnsKeepOverlappingPostsApart(t *testing.T) {
 					}
 				}
 				check("unknown", row.unknown)
-				together(12, func(int) int { // other visitors, who reach each node several times
+				together(36, func(int) int { // other visitors, who reach each node at least 16 times
 					b := s.newShopper()
 					together(min(row.count, 3), func(i int) int { return row.request(b, path, i) })
 					return 0

@@ -2,6 +2,7 @@ package api
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -108,27 +109,30 @@ func TestActionWithoutItsTurnIsRefused(t *testing.T) {
 	}
 }
 
+// quietAfter is the number of requests without a change after which a route takes no turns.
+const quietAfter = 16
+
 func TestQuietRouteTakesTurnsAfterTwoActionsHaveMadeTheSameChange(t *testing.T) {
 	r := newRig(t)
 	cookie := r.start(`{"n":1}`)
 	var read testResponse
-	for id := range 10 {
-		if read = r.expect(200, "GET", current, "", cookie, action(id, "/graphql")); id < 2 {
+	for id := range quietAfter + 2 {
+		if read = r.expect(200, "GET", current, "", cookie, action(id, "/graphql")); id < quietAfter {
 			r.expect(204, "DELETE", turnPath, "", cookie, action(id, "/graphql"), read.echo(turnHeader))
 		}
 	}
 	body := r.expectTurn(read, "").naming(`"attributes":{"n":2}`, `,"attributes":{"n":1},"read":["n"]`)
-	r.expect(200, "POST", save, body, cookie, action(8, "/graphql"))
-	r.expect(200, "POST", save, body, cookie, action(9, "/graphql"))
-	r.expectTurn(r.expect(200, "GET", current, "", cookie, action(10, "/graphql")), "at=n1")
+	r.expect(200, "POST", save, body, cookie, action(quietAfter, "/graphql"))
+	r.expect(200, "POST", save, body, cookie, action(quietAfter+1, "/graphql"))
+	r.expectTurn(r.expect(200, "GET", current, "", cookie, action(quietAfter+2, "/graphql")), "at=n1")
 }
 
 func TestRouteThatChangesOnlyStampsTakesNoTurn(t *testing.T) {
 	r := newRig(t)
 	cookie := r.start(`{"token":"aaaaaaaaaaaaaaaa"}`)
-	for i, want := range []string{"at=n1", "at=n1", "", ""} {
+	for i, want := range append(slices.Repeat([]string{"at=n1"}, quietAfter), "", "") {
 		read := r.expectTurn(r.expect(200, "GET", current, "", cookie, action(i, "/graphql")), want)
-		body := read.naming(fmt.Sprintf(`"attributes":{"token":"aaaaaaaaaaaaaaa%d","flash":%[1]d}`, i), "")
+		body := read.naming(fmt.Sprintf(`"attributes":{"token":"aaaaaaaaaaaaaa%02d","flash":%[1]d}`, i), "")
 		r.expect(200, "POST", save, body, cookie, action(i, "/graphql"), read.echo(turnHeader)+lastSave)
 	}
 }

@@ -17,7 +17,7 @@ import (
 // This file sends the actions of TestCasesWithTurns. The nodes decide when each handler begins.
 
 // lessons is how many requests teach a node what a route does, even if their paths are random.
-const lessons = 8
+const lessons = 16
 
 var wordCount atomic.Int64
 

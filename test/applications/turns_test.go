@@ -33,12 +33,14 @@ var turnStories = []struct {
 	{name: "Cart", play: fillCart, lostWhole: 20, lostByAttribute: 20},
 	{name: "Uploads", play: upload, lostWhole: 19, lostByAttribute: 19},
 	{name: "Payment", play: payTwice, lostWhole: 1, lostByAttribute: 1, lostShared: 1},
+	{name: "InvalidForms", play: countAfterInvalidForms, lostWhole: 1, lostByAttribute: 1, lostShared: 1},
 	{name: "Queries", play: query(readCart)},
 	{name: "StampedQueries", play: query(stampTime)},
 	{name: "TokenRefresh", play: query(refreshTokens)},
 	{name: "RollingToken", play: rollTokenBesideAction},
 	{name: "UploadBesideRollingToken", play: rollTokenBesideUpload},
 	{name: "DoubleLogout", play: logOutTwice},
+	{name: "DoubleLogoutInPlace", play: logOutInPlaceTwice, only: keepsUserInAttribute},
 	{name: "LongPoll", play: submitBesidePoll},
 	{name: "SockJS", play: sendBesideSockJSPoll},
 	{name: "CallToOwnServer", play: callOwnServer},
@@ -176,6 +178,29 @@ func payTwice(v *shopper) {
 	v.lost = charges - 1
 }
 
+// After some invalid forms, a double click adds one to a number. Both saves would be equal if the clicks overlapped,
+// so only a turn keeps the second addition.
+func countAfterInvalidForms(v *shopper) {
+	v.set(serialtest.State{"count": "0"})
+	form := v.newRoute(func(r *remote, _ int) { r.Set("count", strconv.Itoa(decode[int](r.t, r.Get("count"))+1)) })
+	for range 6 {
+		v.end(v.begin(form, 0))
+	}
+	v.set(serialtest.State{"count": "0"})
+	for clicks := v.sendAtOnce(form, 2); clicks.pending > 0; {
+		begun := clicks.gather(timeToQueue)
+		seen := make([]int, len(begun))
+		for i, a := range begun {
+			seen[i] = decode[int](v.t, a.Get("count"))
+		}
+		for i, a := range begun {
+			a.Set("count", strconv.Itoa(seen[i]+1))
+			v.end(a)
+		}
+	}
+	v.lost = 2 - v.refused - decode[int](v.t, v.get("count"))
+}
+
 // stampTime uses a name that is not independent.
 func stampTime(r *remote, _ int) {
 	r.Get("seenAt")
@@ -252,6 +277,22 @@ func logOutTwice(v *shopper) {
 	}
 	r.finish().want(v.t, http.StatusOK)
 }
+
+// The logout deletes only the user's attribute, so the cart must stay.
+func logOutInPlaceTwice(v *shopper) {
+	logout := v.newRoute(doNothing)
+	logout.handle = func(r *remote, _ int) { r.run("logout") }
+	v.page(func(r *remote) { r.run("login", v.site.newUser()) })
+	v.set(serialtest.State{"cart": `{"tea":1}`})
+	v.sendAtOnce(logout, 2).completeAll()
+	v.page(func(r *remote) {
+		if !r.found || r.run("user") != "" || r.Get("cart") == "" {
+			v.lost++
+		}
+	})
+}
+
+func keepsUserInAttribute(in integration) bool { return in.application.Name != Go.Name || !in.merges() }
 
 func readCart(r *remote, _ int) { r.Get("cart") }
 

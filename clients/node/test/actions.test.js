@@ -120,8 +120,10 @@ testOn(ALL, "a double click pays once, although the browser abandons the first r
 testOn(KLATCH, "queries that only read stop taking turns", async (start) => {
   const shop = await open(start);
   const { site, browser, path } = shop;
-  for (let i = 0; i < 2; i++) await browser.visit(undefined, path, "POST");
-  await untilReturned(site, 2);
+  for (let lessons = 1; lessons <= 16; lessons++) {
+    await browser.visit(undefined, path, "POST");
+    await untilReturned(site, lessons);
+  }
   site.calls = [];
   assert.deepEqual(await overlap(shop, Array(6).fill(undefined)), Array(6).fill(200));
   assert.deepEqual([waits(site), returns(site)], [[], []]);

@@ -170,7 +170,7 @@ class Overlaps:
         self.assertEqual(charges(), 2)
 
     def test_queries_that_only_read_stop_taking_turns(self):
-        for _ in range(3):
+        for _ in range(17):  # a route is quiet after 16 requests
             self.browser.visit(get("cart"))
             self.settle()
         self.attempts.clear()

@@ -42,6 +42,7 @@ const (
 type entrant struct {
 	Session, ID, Route uint64
 	Uses               Attributes // see habits.uses; zero if that is unknown
+	RarelyChanges      bool       // see habits.rarelyChanges
 	Wait               bool
 }
 
@@ -88,11 +89,15 @@ type pairing struct {
 }
 
 // pairingOf returns how long h blocks w. Two requests of one route get the longer time even if the route is unknown,
-// as after a restart, because they are probably a double click. Routes that use different attributes do not wait.
+// as after a restart, because they are probably a double click. Two routes do not wait for each other if they use
+// different attributes, or if one rarely changes its session.
 func pairingOf(h, w entrant) pairing {
 	p := pairing{holder: h.Route, waiter: w.Route}
 	switch {
-	case h.Route == w.Route, h.Uses&cmp.Or(w.Uses, WholeSession) != 0:
+	case h.Route == w.Route:
+		p.limit = MaxWait
+	case h.RarelyChanges || w.RarelyChanges:
+	case h.Uses&cmp.Or(w.Uses, WholeSession) != 0:
 		p.limit = MaxWait
 	case h.Uses == 0:
 		p.limit = shortHold

@@ -8,18 +8,22 @@ import (
 
 // This file learns what each route does with its sessions. A page may send six queries to POST /graphql at once, or
 // keep a long poll open. Those change nothing, so turns would only slow them down.
+//
+// But an invalid form changes nothing either, and its next request may be a double click. If both clicks add one to the
+// same number, not even the validation of their saves refuses one. So a route stops waiting for other routes after two
+// requests, but for its own requests only after 16.
 
 const (
 	// maxRoutes limits the routes of all tenants and applications. One takes about 200 bytes.
 	maxRoutes = 1 << 14
 	// window is the count at which a route's counts are halved, so that they follow a changed application.
 	window = 32
-	// knownAfter is the number of requests after which a route can be quiet.
+	// knownAfter is the number of requests after which a route's counts apply.
 	knownAfter = 2
 	// shapeKnownAfter is the same for a shape of paths, which thus needs at least four routes.
 	shapeKnownAfter = 4 * knownAfter
-	// siblingsQuietAfter is higher, because /api/pay must not lose its first turns to a few queries below /api.
-	siblingsQuietAfter = window / 2
+	// quietAfter is the number of requests after which a route or a shape can be quiet.
+	quietAfter = window / 2
 )
 
 // habits are the recent counts of one route.
@@ -37,8 +41,11 @@ type habits struct {
 	pattern string // the masked path that its latest real change has named
 }
 
-// quiet reports whether the route changes its session too rarely to take turns.
-func (h habits) quiet() bool { return h.requests >= knownAfter && 4*h.changes < h.requests }
+// rarelyChanges reports whether under a quarter of the route's requests have changed their session.
+func (h habits) rarelyChanges() bool { return h.requests >= knownAfter && 4*h.changes < h.requests }
+
+// quiet reports whether the route has rarely changed its session for long enough to take no turns.
+func (h habits) quiet() bool { return h.requests >= quietAfter && h.rarelyChanges() }
 
 // oftenChanges reports whether the next request may well change its session, even if the last has not. The second of a
 // double click often changes nothing, and so does an invalid form.
@@ -88,24 +95,38 @@ func newLRU(size int) *simplelru.LRU {
 	return lru
 }
 
-// of returns the habits of an action's route. A new route has those of the other new routes of its shape.
+// of returns the habits of an action's route. A new route has those of the other new routes of its shape. If they are
+// quiet, it stays so until it changes a session.
 func (r *routes) of(a *Action) habits {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	own := r.entry(a.route)
-	if own.requests >= knownAfter || a.siblings == 0 {
+	known := own.requests >= knownAfter
+	if own.requests >= quietAfter || (known && own.changes > 0) {
 		return *own
 	}
-	if a.inner != 0 {
-		if inner := r.entry(a.inner); inner.requests >= shapeKnownAfter {
-			return *inner
-		}
-	}
-	siblings := r.entry(a.siblings)
-	if siblings.requests >= siblingsQuietAfter || (siblings.requests >= shapeKnownAfter && !siblings.quiet()) {
-		return *siblings
+	if shape := r.shapeOf(a); shape != nil && (!known || shape.quiet()) {
+		return *shape
 	}
 	return *own
+}
+
+// shapeOf returns the habits of the paths like an action's, or nil if too few are known. The caller holds r.mu.
+func (r *routes) shapeOf(a *Action) *habits {
+	if a.inner != 0 {
+		if inner := r.entry(a.inner); inner.requests >= shapeKnownAfter {
+			return inner
+		}
+	}
+	if a.siblings == 0 {
+		return nil
+	}
+	// /api/pay must not lose its first turns to a few queries below /api.
+	siblings := r.entry(a.siblings)
+	if siblings.quiet() || (siblings.requests >= shapeKnownAfter && !siblings.rarelyChanges()) {
+		return siblings
+	}
+	return nil
 }
 
 // update applies count to the habits of an action's route, and returns the result.

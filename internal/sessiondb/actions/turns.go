@@ -82,7 +82,7 @@ func (t *Turns) Take(ctx context.Context, a *Action, affinity Affinity, wait boo
 	known := t.routes.of(a)
 	var g grant
 	if wait || !known.quiet() {
-		g = t.ask(ctx, a, affinity, entrant{a.session, a.id, a.route, known.uses(), wait})
+		g = t.ask(ctx, a, affinity, entrant{a.session, a.id, a.route, known.uses(), known.rarelyChanges(), wait})
 	}
 	if ctx.Err() != nil { // a client would not learn that it has to return the turn
 		t.tell(a, notice{Ends: true, OftenChanges: true})

@@ -177,7 +177,9 @@ func TestQuietRoutesTakeNoTurns(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		query := query
 		query.node = (s.owner() + 1) % 3
-		wantWaits(t, "at first", s.burst(query, query, query, query), 0, 0.25, 0.25, 0.25)
+		for range quietAfter / 4 {
+			wantWaits(t, "at first", s.burst(query, query, query, query), 0, 0.25, 0.25, 0.25)
+		}
 		mutation := query
 		mutation.changes = WholeSession
 		before := s.calls.Load()
@@ -198,7 +200,11 @@ func TestLongPollsStopDelayingForms(t *testing.T) {
 		s.teach(2, cart)
 		wantWaits(t, "at first", s.burst(poll, cart), 0, 2)
 		s.burst(poll)
-		wantWaits(t, "after two polls", s.burst(poll, cart, poll), 0, 0, 0)
+		wantWaits(t, "after two polls", s.burst(poll, cart, upload), 0, 0, 0)
+		wantWaits(t, "of a poll beside a payment", s.burst(pay, poll), 0, 0)
+		for _, want := range []float64{8, 8, 0, 0} {
+			wantWaits(t, "of polls in two tabs", s.burst(poll, poll), 0, want)
+		}
 	})
 }
 
@@ -279,6 +285,33 @@ func TestOneInvalidUploadKeepsTheOthersInTurn(t *testing.T) {
 		invalid := upload
 		invalid.changes = 0
 		wantWaits(t, "", s.burst(invalid, upload, invalid, upload, upload), 0, 0.25, 0.5, 0.75, 1)
+	})
+}
+
+func TestInvalidFormsKeepTheNextDoubleClickInTurn(t *testing.T) {
+	for _, valid := range []int{0, 1} {
+		for invalid := range quietAfter - valid {
+			onSite(t, func(t *testing.T, s *site) {
+				s.teach(valid, upload)
+				s.teach(invalid, post{path: upload.path})
+				when := fmt.Sprintf("after %d valid and %d invalid forms", valid, invalid)
+				wantWaits(t, when, s.burst(upload, upload), 0, 0.25)
+			})
+		}
+	}
+}
+
+func TestRouteOfAQuietShapeTakesNoTurnsUntilItChangesASession(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		for i := range quietAfter {
+			s.burst(post{path: "/api/stock" + strings.Repeat("-tea", i)})
+		}
+		order := post{path: "/api/order", takes: quarter}
+		wantWaits(t, "at first", s.burst(order, order), 0, 0)
+		wantWaits(t, "without a change", s.burst(order, order), 0, 0)
+		order.changes = WholeSession
+		s.burst(order)
+		wantWaits(t, "after a change", s.burst(order, order), 0, 0.25)
 	})
 }
 

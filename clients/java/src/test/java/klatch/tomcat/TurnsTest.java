@@ -213,8 +213,8 @@ class TurnsTest extends ClusterFixture {
     /** Lets the node learn a route, and then checks that six of its actions overlap in a new session, and succeed. */
     private void assertStopsWaiting(Stack stack, String path, IntFunction<Step> steps) throws Exception {
         use(stack);
-        for (int i = 0; i < 6; i++) {
-            assertEquals(200, post(one + path, steps.apply(i)));
+        for (int i = 0; i < 24; i++) { // a route can be quiet after 16 requests
+            assertEquals(200, post(one + path, steps.apply(i % 6)));
         }
         use(stack);
         for (int round = 0; round < 2; round++) {
