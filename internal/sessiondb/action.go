@@ -37,7 +37,7 @@ func (m *Manager) Action(id string, secret Secret, route races.Route, ticket str
 // Ticket names the node at which the action holds its turn. It is empty if the action holds none.
 func (a *Action) Ticket() string { return a.turn.Owner }
 
-// Take asks for the turn of an action that has loaded s, and reports whether another action has it. If not, and a
+// Take requests the turn of an action that has loaded s, and reports whether another action has it. If not, and a
 // recent holder has saved a later version than that of s, Take returns that version, which the action must load.
 //
 // sticky means that a load balancer routes the request by [Session.Route].

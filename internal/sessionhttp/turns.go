@@ -134,7 +134,7 @@ func (t *Turns) End() {
 	}
 }
 
-// with calls do with the action on a session, if the request has asked for that session's turn.
+// with calls do with the action on a session, if the request has tried to take that session's turn.
 func (t *Turns) with(id string, do func(*sessiondb.Action)) {
 	if t == nil {
 		return

@@ -38,7 +38,7 @@ const (
 	recentSlots = 1024
 )
 
-// entrant is an action that asks for a turn.
+// entrant is an action that requests a turn.
 type entrant struct {
 	Session, ID, Route uint64
 	Uses               Attributes // see habits.uses; zero if that is unknown
@@ -49,7 +49,7 @@ type entrant struct {
 // grant is the reply to an entrant.
 type grant struct {
 	Held    bool
-	Busy    bool          // the entrant has not asked to wait, and could
+	Busy    bool          // the turn is taken, and the entrant may repeat its call with Wait
 	Version proto.Version // of a recent save that the action must see, if any
 }
 
@@ -114,7 +114,7 @@ type overruns struct {
 // recent is what is left of a session's latest notices.
 type recent struct {
 	session uint64
-	// version is for an action that has loaded the session just before a holder's save, and asks just after its end.
+	// version is for an action that has loaded the session just before a holder's save, and arrives just after its end.
 	version proto.Version
 	// ended is the ID of a holder. Its request for the turn may still arrive, if this node was paused.
 	ended uint64
@@ -138,7 +138,7 @@ func newQueues() *queues {
 	return &queues{stopped: make(chan struct{}), bySession: map[uint64]*queue{}, futile: newLRU(maxFutile)}
 }
 
-// take gives e the turn if it is free, or waits for it if e asks for that.
+// take gives e the turn if it is free, or waits for it if e.Wait is set.
 func (all *queues) take(ctx context.Context, e entrant) (grant, error) {
 	g, w := all.enter(e)
 	if w == nil {
@@ -263,7 +263,7 @@ func (all *queues) end(q *queue, i int, oftenChanges bool, now time.Time) {
 	all.admit(q, now)
 }
 
-// admit starts the waiters that no holder blocks, removes the holders that block nobody, and sets the timer.
+// admit starts the waiters that no holder blocks, removes the holders whose time is up, and sets the timer.
 func (all *queues) admit(q *queue, now time.Time) {
 	var next time.Time
 	q.waiters = slices.DeleteFunc(q.waiters, func(w *waiter) bool {

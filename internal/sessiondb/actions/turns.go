@@ -15,7 +15,7 @@ import (
 const (
 	// ackTimeout is how long an owner has to reply, or to report that the action waits.
 	ackTimeout = 100 * time.Millisecond
-	// maxOwners limits the nodes that an action asks for its turn.
+	// maxOwners limits the nodes from which an action requests its turn.
 	maxOwners = 2
 	// maxNotices limits the notices in flight to other nodes, and noticeTimeout the time of each. If one is lost, the
 	// turn ends when its time is up.
@@ -76,24 +76,27 @@ type Taken struct {
 	Version proto.Version
 }
 
-// Take asks for the turn of an action that has loaded its session, and sets a.Owner if it gets it. If wait is set, Take
+// Take requests the turn of an action that has loaded its session, and sets a.Owner if it gets it. If wait is set, Take
 // waits for up to MaxWait. An action that does not get the turn goes on without it.
 func (t *Turns) Take(ctx context.Context, a *Action, affinity Affinity, wait bool) Taken {
 	known := t.routes.of(a)
 	var g grant
 	if wait || !known.quiet() {
-		g = t.ask(ctx, a, affinity, entrant{a.session, a.id, a.route, known.uses(), known.rarelyChanges(), wait})
+		g = t.request(ctx, a, affinity, entrant{
+			Session: a.session, ID: a.id, Route: a.route,
+			Uses: known.uses(), RarelyChanges: known.rarelyChanges(), Wait: wait,
+		})
 	}
 	if ctx.Err() != nil { // a client would not learn that it has to return the turn
-		t.tell(a, notice{Ends: true, OftenChanges: true})
+		t.notify(a, notice{Ends: true, OftenChanges: true})
 	} else if a.Owner == "" && !g.Busy {
 		t.routes.update(a, (*habits).addRequest)
 	}
 	return Taken{Busy: g.Busy, Version: g.Version}
 }
 
-// ask sends e to the first owner that replies. Clients also move on to the next node when theirs has failed.
-func (t *Turns) ask(ctx context.Context, a *Action, affinity Affinity, e entrant) grant {
+// request sends e to the first owner that replies. Clients also move on to the next node when theirs has failed.
+func (t *Turns) request(ctx context.Context, a *Action, affinity Affinity, e entrant) grant {
 	owners := t.owners(affinity)
 	began := time.Now()
 	for _, owner := range owners[:min(len(owners), maxOwners)] {
@@ -105,7 +108,7 @@ func (t *Turns) ask(ctx context.Context, a *Action, affinity Affinity, e entrant
 			}
 			return g
 		}
-		t.tell(a, notice{Ends: true, OftenChanges: true}) // the owner may be slow, and still grant the turn
+		t.notify(a, notice{Ends: true, OftenChanges: true}) // the owner may be slow, and still grant the turn
 		if ctx.Err() != nil || time.Since(began) > shortHold {
 			break
 		}
@@ -142,7 +145,7 @@ func (t *Turns) Changed(a *Action, c Change) {
 	if c.Last || !known.maySaveAgain() {
 		t.end(a, c.Version)
 	} else {
-		t.tell(a, notice{Version: c.Version})
+		t.notify(a, notice{Version: c.Version})
 	}
 }
 
@@ -161,7 +164,7 @@ func (t *Turns) RouteOf(a *Action) races.Route {
 // Lost notes that an action's save has come second in a race that a turn could have prevented.
 func (t *Turns) Lost(a *Action) {
 	t.routes.update(a, (*habits).addLostRace)
-	t.tell(a, notice{Lost: true})
+	t.notify(a, notice{Lost: true})
 }
 
 // Return ends an action's turn, if it holds one. It does not wait for the owner.
@@ -170,15 +173,15 @@ func (t *Turns) Return(a *Action) { t.end(a, 0) }
 func (t *Turns) end(a *Action, saved proto.Version) {
 	if a.Owner != "" {
 		known := t.routes.update(a, (*habits).addRequest)
-		t.tell(a, notice{Version: saved, Ends: true, OftenChanges: known.oftenChanges()})
+		t.notify(a, notice{Version: saved, Ends: true, OftenChanges: known.oftenChanges()})
 	}
 }
 
-// tell sends a notice to the owner of an action's turn, if it holds one.
+// notify sends a notice to the owner of an action's turn, if it holds one.
 //
 // It waits for the owner unless the notice ends the turn. If the end overtook the notice of a save, the owner would let
 // all waiters go on together, as after a query.
-func (t *Turns) tell(a *Action, n notice) {
+func (t *Turns) notify(a *Action, n notice) {
 	owner := a.Owner
 	if n.Ends {
 		a.Owner = ""

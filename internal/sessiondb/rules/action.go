@@ -6,7 +6,7 @@ import (
 	"klatch/proto"
 )
 
-// This file protects the changes of actions, the requests with a method such as POST that ask for turns.
+// This file protects the changes of actions, the requests with a method such as POST that take turns.
 //
 // Two actions usually do not overlap, because the second waits for its turn. But a turn is advisory: its node may
 // crash, and a route that rarely changes its session takes none. Then two clicks may add to the same old cart. The
