@@ -211,6 +211,7 @@ func (m *model) validate(r *request, c change, k kind) (change, outcome) {
 	wins := r.secret.live() && x.wins()
 	predatesLock := r.revision < r.secret.locked
 	yields := wins && !predatesLock && !completesLogin && x.undoesAction()
+	losesToAction := k == action && x.undoesAction() && x.losesChange() // also in a GET's explicit save
 	switch {
 	case x.merges():
 		return x.merged(), applied
@@ -218,7 +219,7 @@ func (m *model) validate(r *request, c change, k kind) (change, outcome) {
 		return c.exempt(), skipped
 	case m.strict:
 		return change{}, refused
-	case yields && x.mayDrop(k) && (k != action || !x.losesChange()):
+	case yields && x.mayDrop(k) && !losesToAction:
 		return change{values: c.exempt().values}, dropped
 	case yields:
 		return change{}, refused
@@ -226,7 +227,7 @@ func (m *model) validate(r *request, c change, k kind) (change, outcome) {
 		return x.restored(), applied
 	case wins && k != page:
 		return change{}, refused
-	case x.mayDrop(k) && !completesLogin:
+	case x.mayDrop(k) && !completesLogin && !losesToAction:
 		return change{values: c.exempt().values}, dropped // the timeouts are dropped too
 	default:
 		return change{}, refused
