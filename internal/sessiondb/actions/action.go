@@ -36,7 +36,7 @@ type Request struct {
 	Tenant      string
 	Application string
 	Session     string // the ID of the session that the request has loaded
-	Method      string
+	Method      string // see [IsAction]
 	Path        string
 }
 
@@ -55,7 +55,8 @@ type Action struct {
 
 // New returns the action of a request.
 func New(r Request) *Action {
-	route := races.MaskRoute(races.Route{Method: r.Method, Path: r.Path})
+	route := races.MaskRoute(races.Route{Path: r.Path})
+	route.Method = r.Method
 	a := &Action{
 		shown: route, id: hash(r.ID), session: hash(r.Tenant, r.Session),
 		route: hash(r.Tenant, r.Application, route.Method, route.Path),

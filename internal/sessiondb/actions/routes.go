@@ -38,7 +38,7 @@ type habits struct {
 	latest Attributes // what the latest request with a real change has changed
 	recent Attributes // what all have changed since the counts were halved
 
-	pattern string // the masked path that its latest real change has named
+	pattern string // the masked path that its first real change has named
 }
 
 // rarelyChanges reports whether under a quarter of the route's requests have changed their session.

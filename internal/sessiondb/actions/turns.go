@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"klatch/cluster"
@@ -40,6 +41,7 @@ type Turns struct {
 	opts     Options
 	routes   routes
 	queues   *queues
+	roster   atomic.Pointer[roster]
 	stopping sync.Once
 	tasks    task.Group
 	notices  chan struct{} // semaphore; see maxNotices
@@ -137,10 +139,11 @@ type Change struct {
 // Changed counts a change, and ends the action's turn, unless the action will probably save again. A handler that
 // saves explicitly often goes on with something slow, for which the next action need not wait.
 func (t *Turns) Changed(a *Action, c Change) {
-	pattern := races.MaskRoute(c.Route).Path
 	known := t.routes.update(a, func(h *habits) {
 		h.addChange(c.Attributes, c.Again)
-		h.pattern = pattern
+		if h.pattern == "" {
+			h.pattern = races.MaskRoute(c.Route).Path
+		}
 	})
 	if c.Last || !known.maySaveAgain() {
 		t.end(a, c.Version)
@@ -153,6 +156,7 @@ func (t *Turns) Changed(a *Action, c Change) {
 // until a save has named the framework's pattern, the result has only the first segment.
 func (t *Turns) RouteOf(a *Action) races.Route {
 	route := a.shown
+	route.Method = strings.Clone(route.Method) // it may be part of a long header
 	if pattern := t.routes.of(a).pattern; pattern != "" {
 		route.Path = pattern
 	} else if first, _, isDeeper := strings.Cut(strings.TrimPrefix(route.Path, "/"), "/"); isDeeper {

@@ -526,6 +526,20 @@ func (memberList) Invoke(context.Context, string, cluster.MethodSpec, []byte) ([
 	return nil, errors.ErrUnsupported
 }
 
+func TestOwnersFollowAChangeOfMembers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		members := memberList{{Name: "old", Alive: true, Meta: proto.NodeMeta{State: proto.Ready}}}
+		node := NewTurns(Options{Node: "self", Peers: members, IDOf: func(name string) string { return name }})
+		for _, want := range []string{"old", "new"} {
+			if got := node.owners(ann)[0]; got != want {
+				t.Errorf("owner = %s, want %s", got, want)
+			}
+			members[0].Name = "new"
+			time.Sleep(rosterLife)
+		}
+	})
+}
+
 func TestOwnersFollowTheClients(t *testing.T) {
 	member := func(name, http string) cluster.Member {
 		return cluster.Member{Name: name, Alive: true, Meta: proto.NodeMeta{State: proto.Ready, HTTP: http}}
