@@ -93,6 +93,9 @@ func playTurnStories(t *testing.T, s *site, in integration) {
 				}
 			})
 		}
+		if story.name == "Uploads" && in.name() == "django/sticky" {
+			story.mayRefuse = 3 // all 20 reach one server; one has the turn, and only half of the 32 threads may wait
+		}
 		switch {
 		case !in.stock():
 			run("unknown", outcome{refused: story.mayRefuse})
