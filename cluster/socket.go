@@ -17,6 +17,7 @@ import (
 	"klatch/internal/listener/connqueue"
 	"klatch/internal/listener/preauth"
 	"klatch/internal/platform"
+	"klatch/internal/platform/silence"
 )
 
 const (
@@ -176,6 +177,8 @@ func (s *Socket) route(conn *inbound) {
 	case !inTime() || err != nil:
 		conn.Close()
 	case conn.first[0] == tlsHandshake:
+		// A Raft stream to a dead host would block for minutes, and the removal of that host would stop all writes.
+		silence.Detect(conn.Conn, silence.Limit)
 		s.secured.Give(ctx, conn)
 	default:
 		s.streams.Give(ctx, conn)

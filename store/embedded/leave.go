@@ -300,19 +300,22 @@ func (h *handover) unaccounted(ctx context.Context) []string {
 		return nil
 	}
 	unknown := slices.DeleteFunc(slices.Clone(h.peers), func(p peer) bool {
-		if _, responds := h.states[p.Address]; responds || p.Leaving || p.Departed {
-			return true
-		}
-		conn, err := (&net.Dialer{Timeout: remote.StateTimeout}).DialContext(ctx, "tcp", p.Address)
-		if err == nil {
-			conn.Close()
-		}
-		return errors.Is(err, platform.ErrConnRefused)
+		_, responds := h.states[p.Address]
+		return responds || p.Leaving || p.Departed || refusesConnections(ctx, p.Address)
 	})
 	if count(unknown, isVoter) > count(h.peers, isVoter)/2 {
 		return nil
 	}
 	return remote.Names(unknown)
+}
+
+// refusesConnections reports whether the host at address is up, but the node's process is not.
+func refusesConnections(ctx context.Context, address string) bool {
+	conn, err := (&net.Dialer{Timeout: remote.StateTimeout}).DialContext(ctx, "tcp", address)
+	if err == nil {
+		conn.Close()
+	}
+	return errors.Is(err, platform.ErrConnRefused)
 }
 
 func (h *handover) logFullStop() {

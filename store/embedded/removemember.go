@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
+	"klatch/internal/clock"
+	"klatch/internal/platform/silence"
 	"klatch/store"
 	"klatch/store/internal/remote"
 )
@@ -13,7 +16,7 @@ var _ store.Peered = (*nodeStore)(nil)
 
 // RemoveMember implements store.Peered. The leader then promotes a spare without waiting for Peering.ReplaceAfter.
 func (s *nodeStore) RemoveMember(ctx context.Context, node string) (bool, error) {
-	peers := s.KnownPeers()
+	began, peers := time.Now(), s.KnownPeers()
 	replies := s.Network.States(ctx, s.Others(peers)) // a node that has just crashed is not Away yet
 	replies[s.peering.Address] = s.state()
 	lives := func(p peer) bool { return replies[p.Address].Member == p.ID }
@@ -25,6 +28,14 @@ func (s *nodeStore) RemoveMember(ctx context.Context, node string) (bool, error)
 			absent := remote.Names(peers, isVoter, not(lives))
 			return false, &store.RefusedError{
 				Reason: s.explainNoQuorum(absent), Cause: errors.New("a removal needs a quorum too"),
+			}
+		}
+		// etcd applies no write until the Raft streams to the removed member have ended. Those to a dead host end only
+		// once they have been silent for a while. The host may have died up to one poll after its last reply.
+		ended := began.Add(silence.Limit + checkInterval - p.Away)
+		if time.Now().Before(ended) && !refusesConnections(ctx, p.Address) {
+			if err := clock.Sleep(ctx, time.Until(ended)); err != nil {
+				return false, err
 			}
 		}
 		client, err := s.Network.Connect(remote.Addresses(peers, isVoter, lives), remote.Quiet(s.logger))
