@@ -126,7 +126,11 @@ func (c *Cluster) Start(services Services) error {
 // used only to deal with members, and there are none yet.
 func (c *Cluster) attach(s Services) {
 	Handle(s.Mux, removeMethod, func(_ context.Context, name string) (bool, error) {
-		return c.members.removeFailed(name)
+		missed, err := c.members.removeFailed(name)
+		if err == nil && s.Removed != nil {
+			s.Removed(name)
+		}
+		return missed, err
 	})
 	s.Mux.serving = true
 	c.calls.mux = s.Mux
@@ -358,8 +362,8 @@ func (c *Cluster) NameTaken() bool {
 // Address returns the IP:port that this node advertises to other members.
 func (c *Cluster) Address() string { return c.address }
 
-// Members returns all members sorted by name, including this node and members that failed in the last 24 hours. A
-// failed application node is listed for only a few seconds.
+// Members returns all members sorted by name, including this node, members that failed in the last 24 hours, and those
+// of [Cluster.SetAbsent]. A failed application node is listed for only a few seconds.
 func (c *Cluster) Members() []Member {
 	members := c.members.list()
 	for i, m := range members {

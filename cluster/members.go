@@ -18,7 +18,7 @@ import (
 // Member is this node's view of a cluster member.
 type Member struct {
 	Name    string
-	Address string // advertised IP:port
+	Address string // advertised IP:port; empty for a failed member that this node has never met
 	Meta    proto.NodeMeta
 	Self    bool
 	Alive   bool // false if the member has failed; this node keeps trying to rejoin it
@@ -111,6 +111,7 @@ type members struct {
 	alive   map[proto.Sender]*peer
 	current map[string]proto.Sender // the incarnation that each node name resolves to
 	failed  map[string]failed       // by name
+	absent  map[string]absentee     // by name; see Cluster.SetAbsent
 	// removed holds silent peers that an operator removed before memberlist did.
 	removed  map[proto.Sender]bool
 	recorded []netip.AddrPort // addresses of nodes that are registered in the store but are not members
@@ -263,8 +264,9 @@ func (m *members) removeFailed(name string) (missed bool, err error) {
 		return true, nil
 	}
 	_, missed = m.failed[name]
+	_, absent := m.absent[name]
 	delete(m.failed, name)
-	return missed, nil
+	return missed || absent, nil
 }
 
 // republish propagates a change to peers and health. The caller holds the lock, so health sees changes in order.
@@ -361,6 +363,7 @@ func (m *members) list() []Member {
 		member.FailedFor = m.now().Sub(v.at)
 		members = append(members, member)
 	}
+	members = m.appendAbsent(members)
 	slices.SortFunc(members, func(a, b Member) int { return cmp.Compare(a.Name, b.Name) })
 	return members
 }

@@ -29,8 +29,8 @@ func (c *Cluster) RemoveMember(ctx context.Context, name string) error {
 	return failed
 }
 
-// UnreachableNodes returns the sorted names of the members that failed in the last 24 hours, and of the nodes that are
-// registered in the store but not in contact. Nodes removed with RemoveMember are omitted.
+// UnreachableNodes returns the sorted names of the failed members, and of the nodes that are registered in the store
+// but not in contact. Nodes removed with RemoveMember are omitted.
 func (c *Cluster) UnreachableNodes() []string {
 	names := c.health.unreachableNames()
 	for _, m := range c.Members() {

@@ -879,6 +879,11 @@ paths:
                     description: |
                       A human-readable summary of data placement and fault tolerance. Empty if the store does not report
                       one.
+                  faultTolerance:
+                    type: integer
+                    description: |
+                      How many more voters of the embedded store may fail without stopping writes. Negative if the
+                      store has no quorum, and absent with any other store.
                   problems: { type: array, items: { $ref: "#/components/schemas/NodeProblem" } }
   /v1/cluster/join:
     post:
@@ -909,7 +914,14 @@ paths:
           in: query
           schema: { type: boolean }
           description: Wait only for the requests in flight, not for load balancers.
+        - name: wait
+          in: query
+          schema: { type: boolean }
+          description: |
+            Respond once the node has stopped. If it has not stopped cleanly, the response is 502 `drain-incomplete`.
+            A node can report its own shutdown only over HTTP/1.1.
       responses:
+        "200": { description: "With `wait`: the node has stopped, and its host may be switched off." }
         "202": { description: The node is shutting down. }
         "400": { $ref: "#/components/responses/Problem" }
         "404": { $ref: "#/components/responses/Problem" }
@@ -2274,8 +2286,15 @@ components:
         http: { type: string }
         admin: { type: string }
         release: { type: string }
-        state: { enum: [joining, ready, draining, failed] }
+        state:
+          enum: [joining, ready, draining, stopped, failed]
+          description: A node is listed as `stopped` while it still belongs to the embedded store.
         self: { type: boolean }
+        role: { enum: [voter, spare], description: Absent unless the node holds data of the embedded store. }
+        leader: { type: boolean, description: The node leads the embedded store. }
+        lag:
+          type: integer
+          description: The log entries by which its data trails the newest. Absent if its store does not respond.
     DocumentID: { type: string, minLength: 1, description: "The document ID, unencoded, of 1 to 1024 bytes." }
     DocumentIfMatch: { type: string, description: "The required version, or `*` to require that the document exists." }
     DocumentIfNoneMatch: { const: "*", description: Requires that the document does not exist. }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -17,6 +18,8 @@ func newMembers() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "members",
 		Short: "List the members of the cluster",
+		Long: `List the members of the cluster. With the embedded store, ROLE says which of them hold the data, and LAG
+by how many log entries each trails the others. The last line says which failures the store tolerates.`,
 		Example: `  klatch members
   klatch members --admin http://127.0.0.1:8003  # of klatch demo, which make run starts
   klatch members -o json`,
@@ -29,13 +32,39 @@ func newMembers() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return client.Print(text, func(w io.Writer) {
-			fmt.Fprintln(w, "NAME\tSTATE\tHTTP\tADMIN\tGOSSIP\tRELEASE")
-			for _, m := range result.Members {
-				fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", m.Name, m.State, m.HTTP, m.Admin, m.Address, m.Release)
-			}
-		})
+		return client.Print(text, func(w io.Writer) { printMembers(w, result) })
 	})
+}
+
+func printMembers(w io.Writer, status admin.Status) {
+	embedded := status.FaultTolerance != nil
+	var part string // the columns about the embedded store
+	if embedded {
+		part = "ROLE\tLAG\t"
+	}
+	fmt.Fprintf(w, "NAME\tSTATE\tHTTP\tADMIN\tGOSSIP\t%sRELEASE\n", part)
+	for _, m := range status.Members {
+		if embedded {
+			part = describePart(m.StorePart)
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s%s\n", m.Name, m.State,
+			cmp.Or(m.HTTP, "-"), cmp.Or(m.Admin, "-"), cmp.Or(m.Address, "-"), part, cmp.Or(m.Release, "-"))
+	}
+	if embedded {
+		fmt.Fprintln(w, status.Store)
+	}
+}
+
+// describePart returns the columns ROLE and LAG.
+func describePart(part admin.StorePart) string {
+	role, lag := cmp.Or(part.Role, "-"), "-"
+	if part.Leader {
+		role = "leader"
+	}
+	if part.Lag != nil {
+		lag = fmt.Sprint(*part.Lag)
+	}
+	return role + "\t" + lag + "\t"
 }
 
 func newMembersRemove() *cobra.Command {
@@ -43,8 +72,8 @@ func newMembersRemove() *cobra.Command {
 	return client.Command(&cobra.Command{
 		Use:   "remove NAME",
 		Short: "Remove a failed node from the cluster permanently",
-		Long: `Remove a failed node that will not return. Otherwise its peers keep trying to reach it for a day, and
-the cluster secret cannot be rotated during that time. If the node held data of the embedded store, another
+		Long: `Remove a failed node that will not return. Until then, its peers report it as failed, and the
+cluster secret cannot be rotated. If the node held data of the embedded store, another
 node replaces it immediately. A node that was stopped with SIGTERM or klatch drain removes itself.`,
 		Example: "  klatch members remove n3",
 		Args:    cli.Arguments(1, 1),

@@ -8,6 +8,7 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/node/agent"
+	"klatch/store/embedding"
 )
 
 // Readiness tells whether a node should receive requests.
@@ -29,6 +30,8 @@ type Status struct {
 	Members []Member `json:"members"`
 	Readiness
 	Store string `json:"store"` // the store's self-description, if any
+	// FaultTolerance is how many more voters of the embedded store may fail. It is nil with any other store.
+	FaultTolerance *int `json:"faultTolerance,omitempty"`
 }
 
 // Member describes a cluster member.
@@ -40,19 +43,29 @@ type Member struct {
 	Release string `json:"release"`
 	State   string `json:"state"`
 	Self    bool   `json:"self"`
+	StorePart
 }
 
 // Status returns this node's status.
 func (s *Service) Status(ctx context.Context) Status {
-	status := Status{Readiness: s.Readiness(), Members: []Member{}, Store: s.Node.DescribeStore(ctx)}
+	holders := s.Node.StoreMembers()
+	return Status{
+		Readiness: s.Readiness(), Members: s.members(holders), Store: s.Node.DescribeStore(ctx),
+		FaultTolerance: faultTolerance(holders),
+	}
+}
+
+// members returns the members of the cluster, together with the holders of the embedded store's data.
+func (s *Service) members(holders []embedding.Member) []Member {
+	members := []Member{}
 	for _, m := range s.Cluster.Members() {
-		status.Members = append(status.Members, Member{
+		members = append(members, Member{
 			Name: m.Name, Address: m.Address, Release: m.Meta.Release,
 			HTTP: m.DialAddress(m.Meta.HTTP), Admin: m.DialAddress(m.Meta.Admin),
 			State: m.StateName(), Self: m.Self,
 		})
 	}
-	return status
+	return withRoles(members, holders)
 }
 
 // Member returns the named member, which may have failed.

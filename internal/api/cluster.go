@@ -85,9 +85,13 @@ func (c Call) removeMember() error {
 }
 
 // drain makes a node finish its requests, leave the cluster and exit. Unless the query has now, the node first waits
-// for load balancers to stop using it.
+// for load balancers to stop using it. With wait, the response comes once the node has stopped.
 func drain(c Call) error {
 	now, err := boolParameter(c.query, "now")
+	if err != nil {
+		return err
+	}
+	wait, err := boolParameter(c.query, "wait")
 	if err != nil {
 		return err
 	}
@@ -95,10 +99,18 @@ func drain(c Call) error {
 	if err != nil {
 		return err
 	}
-	if name == c.api.Service.Node.Name() {
+	switch self := name == c.api.Service.Node.Name(); {
+	case self && wait:
+		return c.drainAndAwaitSelf(!now)
+	case self:
 		c.api.Service.Node.Drain(!now)
-	} else if err := c.api.Service.Drain(c.Context(), name, agent.DrainRequest{Now: now}); err != nil {
-		return controlFailed(err)
+	default:
+		if err := c.api.Service.Drain(c.Context(), name, agent.DrainRequest{Now: now}); err != nil {
+			return controlFailed(err)
+		}
+	}
+	if wait {
+		return c.awaitOther(name)
 	}
 	return c.writeJSON(http.StatusAccepted, map[string]any{"node": name, "state": "draining"})
 }

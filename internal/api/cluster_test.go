@@ -1,6 +1,7 @@
 package api
 
 import (
+	"errors"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -23,6 +24,17 @@ func TestClusterEndpoints(t *testing.T) {
 	r.expect(http.StatusAccepted, http.MethodPost, "/v1/cluster/drain?now=true", "")
 	if <-r.node.drained {
 		t.Error("drain?now=true waited for the balancers")
+	}
+}
+
+func TestDrainReportsTheResultOfTheShutdown(t *testing.T) {
+	r := newRig(t)
+	r.expect(http.StatusOK, http.MethodPost, "/v1/cluster/drain?wait", "")
+	<-r.node.drained
+	r.node.result = errors.New("the handover did not finish")
+	got := r.expectProblem(http.StatusBadGateway, "drain-incomplete", http.MethodPost, "/v1/cluster/drain?wait", "")
+	if <-r.node.drained; !strings.Contains(got.text, "handover") {
+		t.Errorf("response = %s, want the node's error", got.text)
 	}
 }
 

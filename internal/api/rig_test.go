@@ -30,6 +30,7 @@ import (
 	"klatch/internal/testkit/netsim"
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/embedding"
 	"klatch/store/memory"
 )
 
@@ -38,6 +39,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 type fakeNode struct {
 	state   proto.NodeState
 	drained chan bool
+	result  error // of its shutdown
 }
 
 func (n *fakeNode) Name() string          { return "n1" }
@@ -47,6 +49,8 @@ func (n *fakeNode) Ready() (bool, string) {
 	return n.state == proto.Ready, n.state.String()
 }
 func (n *fakeNode) Drain(waitForBalancers bool)          { n.drained <- waitForBalancers }
+func (n *fakeNode) AfterStop(report func(error))         { report(n.result) }
+func (n *fakeNode) StoreMembers() []embedding.Member     { return nil }
 func (n *fakeNode) DescribeStore(context.Context) string { return "The data is on n1." }
 
 type members struct{ cluster.Caller }

@@ -90,7 +90,7 @@ func adminRoutes() Routes {
 
 		"GET /v1/cluster":         feature(admin.ViewCluster, Call.getCluster, anyQuery).withoutValues(),
 		"POST /v1/cluster/join":   feature(admin.ManageMembers, Call.joinCluster, anyQuery),
-		"POST /v1/cluster/drain":  feature(admin.ManageMembers, drain, "node", "now"),
+		"POST /v1/cluster/drain":  feature(admin.ManageMembers, drain, "node", "now", "wait"),
 		"POST /v1/cluster/remove": feature(admin.ManageMembers, Call.removeMember),
 
 		"GET /v1/cluster/timeline":   feature(admin.ViewCluster, getTimeline).withoutValues(),

@@ -66,6 +66,8 @@ type lifecycle struct {
 	done     chan struct{} // closed when the node has stopped, and the fields below are set
 	cause    error         // see Err
 	result   error         // see Run
+
+	stopReports stopReports
 }
 
 // Start starts a node and its servers, which may be nil. ctx bounds only the start. If a component fails, Start stops
@@ -175,6 +177,7 @@ func (n *Node) serve(ctx context.Context, spawn func(task func(context.Context))
 	spawn(func(ctx context.Context) { n.discovery.followSecrets(ctx, n.keys) })
 	spawn(func(ctx context.Context) { n.discovery.tryRegisteredNodes(ctx, n.cluster, n.liveness.Ready()) })
 	spawn(func(ctx context.Context) { watchDescriptors(ctx, n.problems) })
+	spawn(n.roll.Run)
 	spawn(n.agent.Run)
 	spawn(n.parts.Timeline.Run)
 	spawn(func(ctx context.Context) { watchDurability(ctx, n.storage.driver, n.problems, n.services.raiseBarrier) })
@@ -217,7 +220,7 @@ func (n *Node) warmUp(ctx context.Context) {
 func (n *Node) becomeReady(ctx context.Context) {
 	for _, done := range []<-chan struct{}{
 		n.cluster.SeedsTried(), n.storage.observed.Up(), n.liveness.Ready(), n.tenants.Loaded(),
-		n.storage.identity.Agreed(), n.storage.keys.checked, n.discovery.tried, n.warm,
+		n.storage.identity.Agreed(), n.storage.keys.checked, n.discovery.tried, n.roll.Called(), n.warm,
 	} {
 		if !await(ctx, done) {
 			return
@@ -264,6 +267,7 @@ func (n *Node) supervise(wanted context.Context) {
 		n.sessions.StopWatches()
 	}
 	n.result = errors.Join(n.result, n.stop())
+	n.stopReports.send(n.result)
 }
 
 // drain is the first phase of a planned stop.

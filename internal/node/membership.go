@@ -16,6 +16,7 @@ import (
 	"klatch/internal/membership/keyregistry"
 	"klatch/internal/membership/keyring"
 	"klatch/internal/membership/liveness"
+	"klatch/internal/membership/roll"
 	"klatch/internal/membership/trust"
 	"klatch/internal/node/agent"
 	"klatch/internal/secret"
@@ -37,6 +38,7 @@ type membership struct {
 	// Set by join.
 	gate     *trust.Gate
 	roster   *identity.Roster
+	roll     *roll.Roll
 	liveness *liveness.Monitor
 	clocks   *liveness.Clocks
 
@@ -122,6 +124,10 @@ func (n *Node) join(ctx context.Context) error {
 		Applications: n.parts.Applications, LogLevel: n.config.LiveLogLevel, Sessions: n.sessions,
 		Relayed: n.relayedPeers, ApplicationCaches: n.appCaches,
 	})
+	n.roll = roll.New(roll.Options{
+		Name: n.config.Name, Store: n.storage.driver, Cluster: n.cluster, Paused: n.storage.observed.Refuses,
+		Logger: n.logger,
+	})
 	n.registerHandlers(n.parts.Mux)
 	err := n.cluster.Start(cluster.Services{
 		Handler:      receiver{n.gate, n.services},
@@ -131,6 +137,7 @@ func (n *Node) join(ctx context.Context) error {
 		Gate:         n.gate,
 		Channels:     n.parts.Channels,
 		MessagesLost: n.parts.MessagesLost,
+		Removed:      n.roll.Remove,
 		PeerKey:      n.storage.peerKey,
 	})
 	if err != nil {
@@ -196,6 +203,7 @@ func (n *Node) startLiveness() {
 // reviewMembers compares the members with the store, after each read of its index of nodes.
 func (n *Node) reviewMembers(names []string, unreachable []liveness.Node) {
 	n.roster.Update(names, unreachable)
+	n.roll.Review(unreachable)
 	n.gate.Review()
 }
 
@@ -215,6 +223,10 @@ func (n *Node) isLeaving(node string) bool {
 
 // leave announces the node's departure. It updates the store first, while the node is still reachable by gossip.
 func (n *Node) leave(ctx context.Context) error {
+	if err := n.roll.Leave(ctx); err != nil {
+		n.logger.Warn("the other nodes will report this one as failed; if it will not return, "+
+			"run klatch members remove "+n.config.Name, zap.Error(err))
+	}
 	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
 	err := n.deregister(ctx)

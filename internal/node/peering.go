@@ -83,6 +83,14 @@ func (m Membership) RemoveMember(ctx context.Context, name string) error {
 	return err
 }
 
+// StoreMembers implements agent.Node.
+func (n *Node) StoreMembers() []embedding.Member {
+	if embedded, ok := n.storage.driver.(embedding.Lister); ok {
+		return embedded.Members()
+	}
+	return nil
+}
+
 // peering returns the embedded store's peer configuration, or nil for any other store.
 func (n *Node) peering() *embedding.Peering {
 	if !n.config.Peered() {

@@ -86,6 +86,7 @@ func describe(peers []peer, limit int) string {
 	all := remote.Names(peers, hasData)
 	voters := remote.Names(peers, isVoter)
 	away := remote.Names(peers, isVoter, not(isUp))
+	absence := describeAbsent(remote.Filter(peers, isVoter, not(isUp)))
 	text := "The data is on " + list(all)
 	spare := (len(voters)-1)/2 - len(away) // how many more voters may fail
 	switch {
@@ -100,11 +101,11 @@ func describe(peers []peer, limit int) string {
 	case len(all) == 1 && spare == 0:
 		return text + " only. Run klatch on two more machines to tolerate one failure."
 	case spare < 0 && len(away) == 1:
-		return fmt.Sprintf("%s. %s, so writes stop until it returns.", text, describeUnreachable(away))
+		return fmt.Sprintf("%s. %s, so writes stop until it returns.", text, absence)
 	case spare == -1:
-		return fmt.Sprintf("%s. %s, so writes stop until one of them returns.", text, describeUnreachable(away))
+		return fmt.Sprintf("%s. %s, so writes stop until one of them returns.", text, absence)
 	case spare < 0:
-		return fmt.Sprintf("%s. %s, so writes stop until %d of them return.", text, describeUnreachable(away), -spare)
+		return fmt.Sprintf("%s. %s, so writes stop until %d of them return.", text, absence, -spare)
 	case len(voters) == 1:
 		return fmt.Sprintf("%s. If %s fails, writes stop until it returns; run a third node, "+
 			"with as much memory, on the load balancer's host.", text, voters[0])
@@ -113,9 +114,9 @@ func describe(peers []peer, limit int) string {
 			text, strings.Join(voters, " or "))
 	case len(away) > 0 && spare < 1:
 		return fmt.Sprintf("%s. %s. If another node fails, writes stop until one returns.",
-			text, describeUnreachable(away))
+			text, absence)
 	case len(away) > 0 && spare == 1:
-		return fmt.Sprintf("%s. %s; any one of the others may fail.", text, describeUnreachable(away))
+		return fmt.Sprintf("%s. %s; any one of the others may fail.", text, absence)
 	case spare == 1:
 		return text + "; any one of them may fail."
 	default:
@@ -133,12 +134,15 @@ func missing(peers []peer) string {
 	voters := count(peers, isVoter)
 	absent := count(peers, isVoter, isMissing)
 	isAway := func(p peer) bool { return isMissing(p) && (!p.Learner || (voters == 1 && !p.Departed)) }
-	away := remote.Names(peers, isAway)
+	away := remote.Filter(peers, isAway)
 	if len(away) == 0 || (voters-1)/2 != absent {
 		return ""
 	}
-	text := fmt.Sprintf("the store cannot tolerate another failure, because %s: wait, "+
-		"and check the process, the machine and the network there", describeUnreachable(away))
+	advice := "wait, and check the process, the machine and the network there"
+	if count(away, not(isDeparted)) == 0 {
+		advice = "start " + list(remote.Names(away)) + " again before you stop the next node"
+	}
+	text := fmt.Sprintf("the store cannot tolerate another failure, because %s: %s", describeAbsent(away), advice)
 	overdue := remote.Names(peers, isAway, func(p peer) bool { return p.Away >= lastResortDelay })
 	if len(overdue) == 0 {
 		return text
@@ -178,6 +182,20 @@ func (s *nodeStore) reportNoQuorum(absent []string) {
 		text = s.explainNoQuorum(absent)
 	}
 	s.peering.Problems.Revise(health.NoQuorum, text)
+}
+
+// describeAbsent says which of the members have stopped gracefully, and which are unresponsive.
+func describeAbsent(absent []peer) string {
+	var clauses []string
+	if stopped := remote.Names(absent, isDeparted); len(stopped) == 1 {
+		clauses = append(clauses, stopped[0]+" has stopped")
+	} else if len(stopped) > 1 {
+		clauses = append(clauses, list(stopped)+" have stopped")
+	}
+	if silent := remote.Names(absent, not(isDeparted)); len(silent) > 0 {
+		clauses = append(clauses, describeUnreachable(silent))
+	}
+	return strings.Join(clauses, ", and ")
 }
 
 // describeUnreachable formats a message that the named nodes are unresponsive.

@@ -139,10 +139,12 @@ func TestDescribe(t *testing.T) {
 				"and check the process, the machine and the network there. Only if c will never return, " +
 				"start a replacement, or shrink the cluster with klatch members remove c"},
 		{[]peer{voter("a", 0), voter("b", 0), {Name: "c", Departed: true}, {Name: "d", Learner: true, Away: 1}},
-			"The data is on a, b and c. c is unreachable. If another node fails, " +
-				"writes stop until one returns.",
-			"the store cannot tolerate another failure, because c is unreachable: wait, " +
-				"and check the process, the machine and the network there"},
+			"The data is on a, b and c. c has stopped. If another node fails, writes stop until one returns.",
+			"the store cannot tolerate another failure, because c has stopped: " +
+				"start c again before you stop the next node"},
+		{[]peer{voter("a", 0), voter("b", time.Minute), {Name: "c", Departed: true}},
+			"The data is on a, b and c. c has stopped, and b is unreachable, so writes stop until one of them returns.",
+			""},
 		{[]peer{voter("a", 0), voter("b", time.Minute), voter("c", time.Minute)},
 			"The data is on a, b and c. b and c are unreachable, so writes stop until one of them returns.",
 			""},

@@ -365,6 +365,9 @@ func (s *site) loseQuorum() {
 		s.klatch(survivor, "store", "recover", "--yes", dir)
 		s.start(survivor)
 		s.awaitReady(survivor)
+		for _, m := range lost {
+			_, _ = s.try(survivor, "klatch", "members", "remove", m.name) // it may have been too new to be missed
+		}
 		s.add(2)
 	})
 }

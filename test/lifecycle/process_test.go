@@ -175,6 +175,7 @@ func (p *process) checkHealthy(want []member, warnings []string) error {
 	if json.Unmarshal([]byte(status), &view) != nil {
 		return errors.New(status)
 	}
+	view.Members = slices.DeleteFunc(view.Members, func(m member) bool { return m.State == "stopped" })
 	if len(view.Members) != len(want) || len(without(want, view.Members...)) > 0 {
 		return fmt.Errorf("members = %v, want %v", view.Members, want)
 	}

@@ -20,6 +20,7 @@ import (
 	"klatch/internal/storage/monitor"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/telemetry/vitals"
+	"klatch/store/embedding"
 )
 
 // Node is the part of a node that operators inspect and control.
@@ -33,6 +34,10 @@ type Node interface {
 	// Drain starts a graceful shutdown and returns immediately. If waitForBalancers is true, the node keeps serving
 	// until load balancers have seen its readiness check fail.
 	Drain(waitForBalancers bool)
+	// AfterStop calls report with the result of the node's shutdown, before the process can exit.
+	AfterStop(report func(result error))
+	// StoreMembers returns the nodes that hold the data of the embedded store, or nil with any other store.
+	StoreMembers() []embedding.Member
 	// DescribeStore summarizes where the data is stored and which failures it tolerates, or returns "" if the store
 	// provides no description.
 	DescribeStore(ctx context.Context) string

@@ -35,6 +35,7 @@ var errFull = &store.RefusedError{Reason: fullText + ": " + fullAdvice, Cause: s
 // Observe updates the store's capacity status and the members' progress from the nodes' states.
 func (c *Client) Observe(replies map[string]State) {
 	c.observeProgress(replies)
+	c.observePositions(replies)
 	noDisk := false
 	for _, reply := range replies {
 		noDisk = noDisk || reply.NoDisk

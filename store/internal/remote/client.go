@@ -69,7 +69,8 @@ type Client struct {
 
 	handover bool // Find returned only departing voters
 
-	seen atomic.Pointer[map[uint64]uint64] // see State.Seen
+	seen      atomic.Pointer[map[uint64]uint64] // see State.Seen
+	positions atomic.Pointer[positions]         // at the last poll
 
 	routing routing
 }
