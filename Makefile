@@ -357,8 +357,8 @@ upgrade: bin/klatch-older jar bin/applications/java ## upgrade the nodes and the
 
 # The driver limits its own parallelism, and bounds each of its waits.
 .PHONY: faults
-faults: $(if $(findstring upgrade,$(PROFILE)),bin/klatch-older) bin/klatch-smalllimits bin/cbserver ## inject faults into real clusters (PROFILE=lifecycle|bootstrap|chaos|matrix|power|soak|scripts|upgrade SEEDS=0-99 ACTIONS=15 ONLY=partition FROM=COMMIT)
-	$(if $(filter-out lifecycle bootstrap chaos matrix power soak scripts upgrade,$(subst |, ,$(PROFILE))),$(error PROFILE must be lifecycle, bootstrap, chaos, matrix, power, soak, scripts or upgrade))
+faults: $(if $(findstring upgrade,$(PROFILE)),bin/klatch-older) bin/klatch-smalllimits bin/cbserver ## inject faults into real clusters (PROFILE=lifecycle|bootstrap|chaos|matrix|power|replace|soak|scripts|upgrade SEEDS=0-99 ACTIONS=15 ONLY=partition FROM=COMMIT)
+	$(if $(filter-out lifecycle bootstrap chaos matrix power replace soak scripts upgrade,$(subst |, ,$(PROFILE))),$(error PROFILE must be lifecycle, bootstrap, chaos, matrix, power, replace, soak, scripts or upgrade))
 	$(call need,haproxy curl php nft ip fsfreeze mkfs.ext4 $(if $(filter soak,$(PROFILE)),gnuplot))
 	$(GO) build -C test -ldflags "-s -w" -o ../bin/lifecycle-application ./lifecycle/application
 	$(GO) test -C test -tags e2e -count=1 -parallel 64 -timeout 0 -v -run '(?i)^Test($(or $(PROFILE),lifecycle)|Curve)' \

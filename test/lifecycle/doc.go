@@ -12,8 +12,8 @@
 //   - after each action the cluster heals, either by itself or with exactly the command it suggests (site.settle).
 //
 // The chaos profile also checks the history of concurrent clients (history_test.go), and the soak profile that resource
-// use levels off (curve_test.go). Scripts run fixed sequences on the same sites (scripts_test.go), and so does the
-// rolling upgrade between two builds (upgrade_test.go).
+// use levels off (curve_test.go). Scripts run fixed sequences on the same sites (scripts_test.go), and so do the
+// rolling upgrade between two builds (upgrade_test.go) and the replacement of a dead host (replace_test.go).
 //
 // The bootstrap profile has no clients. It also causes faults that no cluster tolerates, and checks that
 // store.bootstrap never starts a second cluster (bootstrap_test.go).
