@@ -155,6 +155,18 @@ describe("a set after a miss", { timeout: 60_000 }, () => {
     });
   }
 
+  test("is stored after a delete that its request has not awaited", async (t) => {
+    const [a, b] = await startTwo(t);
+    await b.cache.set("k", "old");
+    await a.request(async () => {
+      await a.cache.get("other");
+      const deleted = a.cache.delete("k");
+      assert.equal(await a.cache.get("k"), undefined);
+      await Promise.all([deleted, a.cache.set("k", "new")]);
+    });
+    assert.equal(await b.cache.get("k"), "new");
+  });
+
   test("replaces a value that another process has set meanwhile", async (t) => {
     const [a, b] = await startTwo(t);
     await a.request(async () => {

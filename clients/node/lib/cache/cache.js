@@ -189,8 +189,12 @@ class Cache {
   /** Returns the owner's value of a key, for a read without a load function. */
   async #find(id, request, check) {
     const scopes = [this.#scopes.all, this.#scopes.ofKey(id)];
+    const isFlushed = check.purges && (await this.#writes.flush(scopes[1]));
+    // A delete that the request has not awaited may just have ended. It must not drop the set after this miss.
+    if (isFlushed) check = this.#checks.of(request);
+    if (!check.ended) await check.done;
     let failed = true;
-    if (check.purges && (await this.#writes.flush(scopes[1]))) {
+    if (isFlushed && check.purges) {
       const { purges } = this.#checks;
       const [item] = await this.#owners.get(this.#header(), [scopes[1]], false);
       const entry = this.#entryOf(item, scopes, purges);
