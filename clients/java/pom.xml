@@ -34,6 +34,7 @@
     <spring-security.version>6.5.6</spring-security.version>
     <spring-session.version>3.5.3</spring-session.version>
     <authorization-server.version>1.5.3</authorization-server.version>
+    <spring-data.version>3.5.5</spring-data.version>
     <!-- The version's suffix. Maven allows only a few names of properties there. -->
     <changelist/>
     <!-- The module tomcat overrides these four. This POM itself has no tests, and is not published. -->
@@ -160,6 +161,30 @@
       <groupId>org.springframework</groupId>
       <artifactId>spring-jdbc</artifactId>
       <version>${spring.version}</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.springframework.data</groupId>
+      <artifactId>spring-data-redis</artifactId>
+      <version>${spring-data.version}</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>redis.clients</groupId>
+      <artifactId>jedis</artifactId>
+      <version>6.0.0</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.springframework.security</groupId>
+      <artifactId>spring-security-acl</artifactId>
+      <version>${spring-security.version}</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>javax.cache</groupId>
+      <artifactId>cache-api</artifactId>
+      <version>1.1.1</version>
       <scope>test</scope>
     </dependency>
     <dependency>
@@ -494,6 +519,7 @@
         <spring-security.version>5.7.11</spring-security.version>
         <spring-session.version>2.7.4</spring-session.version>
         <authorization-server.version>0.3.1</authorization-server.version>
+        <spring-data.version>2.7.18</spring-data.version>
         <spotless.check.skip>true</spotless.check.skip>
         <pmd.skip>true</pmd.skip>
       </properties>
@@ -514,7 +540,7 @@
                   <target>
                     <sync todir="${source.root}">
                       <!-- Spring Security 5 has no OpenID Connect logout. The repositories need Spring Session 3, and AOT Spring 6. -->
-                      <fileset dir="src" includes="**/*.java" excludes="**/*Oidc*,**/spring/session/*,**/SpringSession*,**/TurnsTest*,**/SpringAot*"/>
+                      <fileset dir="src" includes="**/*.java" excludes="**/*Oidc*,**/spring/session/*,**/SpringSession*,**/TurnsTest*,**/*Redis*,**/SpringAot*"/>
                     </sync>
                     <replace dir="${source.root}" token="jakarta." value="javax." encoding="UTF-8"/>
                   </target>

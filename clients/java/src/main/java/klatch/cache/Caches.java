@@ -1,6 +1,5 @@
 package klatch.cache;
 
-import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Supplier;
 import klatch.client.Client;
@@ -29,17 +28,18 @@ public final class Caches implements AutoCloseable {
     }
 
     /** Creates a cache, which keeps up to maxBytes in this process. It throws IllegalArgumentException. */
-    public SharedCache create(String name, Duration ttl, long maxBytes, Codec codec) {
+    public SharedCache create(String name, long maxBytes, Codec codec) {
         Scopes.checkName("a cache", name);
-        if (ttl.toMillis() <= 0 || maxBytes <= 0) {
-            throw new IllegalArgumentException("The TTL and the size of the cache \"" + name + "\" must be positive");
+        if (maxBytes <= 0) {
+            throw new IllegalArgumentException("The size of the cache \"" + name + "\" must be positive");
         }
-        return new SharedCache(this, name, ttl, maxBytes, codec);
+        return new SharedCache(this, name, maxBytes, codec);
     }
 
-    /** Makes sure that the request has a check. */
-    public CompletableFuture<Void> check(Request request) {
-        return checks.of(request).done.copy();
+    /** Returns the check that covers the request, once it has succeeded or failed. */
+    public CompletableFuture<Check> check(Request request) {
+        Check check = checks.of(request);
+        return check.done.thenApply(ignored -> check);
     }
 
     /**

@@ -34,6 +34,8 @@ final class Calls implements AutoCloseable {
     /** The extra time for each attempt of a write, since the node waits three seconds for an unreachable peer. */
     private static final Duration WRITE_SLACK = Duration.ofSeconds(2);
 
+    private static final long BRIEF_WAIT_MILLIS = 1_000;
+
     private final Supplier<Client> client;
     private final String application;
     private final Tracing tracing;
@@ -46,6 +48,8 @@ final class Calls implements AutoCloseable {
 
     private final Semaphore waitPermits = new Semaphore(THREADS);
     private final ScheduledThreadPoolExecutor timer = new ScheduledThreadPoolExecutor(1, FACTORY);
+    /** The last call for which {@link #awaitBriefly} has given up. */
+    private volatile CompletableFuture<Void> overdue = CompletableFuture.completedFuture(null);
 
     Calls(Supplier<Client> client, String application, Tracing tracing) {
         this.client = client;
@@ -69,7 +73,7 @@ final class Calls implements AutoCloseable {
     }
 
     /**
-     * Asks the owner of one key, and returns the response's item. If the call fails, the item tells the caller to load.
+     * Asks the owner of one key, and returns the response's item. The future fails with KlatchException.
      * With "wait", the node may wait for up to a second for another process's load.
      */
     CompletableFuture<Map<String, Object>> get(Map<String, Object> body, boolean wait) {
@@ -81,22 +85,44 @@ final class Calls implements AutoCloseable {
         } else {
             response = submit(reading, READ_QUEUE_TIME, call("get", body).optional());
         }
-        return response.thenApply(Calls::itemOf).exceptionally(error -> Map.of("status", "load"));
+        return response.thenApply(Calls::itemOf);
     }
 
-    /** Reports the result of a load. If that fails, other processes only have to load their own value. */
-    void fill(Map<String, Object> body) {
-        submit(reading, READ_QUEUE_TIME, call("fill", body).optional());
+    /** Reports the result of a load. The future never fails: other processes then only have to load their own value. */
+    CompletableFuture<Void> fill(Map<String, Object> body) {
+        return submit(reading, READ_QUEUE_TIME, call("fill", body).optional()).handle((response, error) -> null);
     }
 
-    /** Sends an "invalidate" or a "put". The future fails with KlatchException. */
-    CompletableFuture<Map<String, Object>> write(String operation, Map<String, Object> body) {
-        return submit(writing, WRITE_QUEUE_TIME, call(operation, body).slack(WRITE_SLACK));
+    /** The future fails with KlatchException. */
+    CompletableFuture<Map<String, Object>> invalidate(List<String> scopes) {
+        return submit(
+                writing,
+                WRITE_QUEUE_TIME,
+                call("invalidate", Map.of("scopes", scopes)).slack(WRITE_SLACK));
     }
 
-    /** Returns the only item of the response to a get or a put. */
-    static Map<String, Object> itemOf(Map<String, Object> response) {
+    /** The future fails with KlatchException. A put that is part of a read gives up as soon as a get would. */
+    CompletableFuture<Map<String, Object>> put(Map<String, Object> body, boolean isPartOfRead) {
+        Call call = call("put", body).slack(WRITE_SLACK);
+        return isPartOfRead
+                ? submit(writing, READ_QUEUE_TIME, call.optional())
+                : submit(writing, WRITE_QUEUE_TIME, call);
+    }
+
+    private static Map<String, Object> itemOf(Map<String, Object> response) {
         return Reply.object(((List<?>) response.get("items")).get(0));
+    }
+
+    /** Waits briefly for a call that never fails, and not at all while an earlier one is overdue, as in an outage. */
+    CompletableFuture<Void> awaitBriefly(CompletableFuture<Void> call) {
+        if (call.isDone() || !overdue.isDone()) {
+            return CompletableFuture.completedFuture(null);
+        }
+        return call.acceptEither(delay(BRIEF_WAIT_MILLIS), ignored -> {
+            if (!call.isDone()) {
+                overdue = call;
+            }
+        });
     }
 
     /** Returns a future that completes after a delay. */

@@ -11,10 +11,14 @@ public final class Check {
     volatile long serial = Long.MAX_VALUE;
 
     volatile long sentAt;
+    /** When the check stops covering its requests. It is set before {@link #done} completes. */
+    volatile long coversUntil;
     /** The Purges that have the response. It is null until then, and if the check has failed. */
     volatile Purges purges;
 
     volatile long epoch;
+    /** Why the check has failed. It is null if it has succeeded, or was never sent. */
+    volatile RuntimeException error;
 
     Check() {}
 

@@ -13,8 +13,14 @@ import klatch.client.Client;
  * other, and the requests that arrive meanwhile share the next one. It is thread-safe.
  */
 final class Checks {
-    /** How long a request may rely on one check. */
-    private static final long COVER_NANOS = TimeUnit.SECONDS.toNanos(3);
+    /**
+     * A check covers its requests for this many times its own duration, within the two limits. So a request that polls
+     * sees a change soon, and spends at most a tenth of its time on checks.
+     */
+    private static final int COVER_FACTOR = 10;
+
+    private static final long MIN_COVER_NANOS = TimeUnit.MILLISECONDS.toNanos(100);
+    private static final long MAX_COVER_NANOS = TimeUnit.SECONDS.toNanos(3);
     /** How often a check also reports the local hits, for the console and the metrics. */
     private static final long REPORT_NANOS = TimeUnit.SECONDS.toNanos(1);
 
@@ -64,17 +70,12 @@ final class Checks {
     }
 
     private boolean covers(Check check) {
-        return check.serial == Long.MAX_VALUE
-                || (check.serial > expired && System.nanoTime() - check.sentAt < COVER_NANOS);
+        return check.serial > expired && (!check.done.isDone() || System.nanoTime() - check.coversUntil < 0);
     }
 
-    /**
-     * Makes every request check again before its next read, so that it sees an invalidation by this process. It returns
-     * the number of the last check that was sent.
-     */
-    synchronized long expire() {
+    /** Makes every request check again before its next read, so that it sees an invalidation by this process. */
+    synchronized void expire() {
         expired = serial;
-        return serial;
     }
 
     /** Returns the counter of a cache's local hits, which a check reports and resets. */
@@ -82,20 +83,29 @@ final class Checks {
         return hits.computeIfAbsent(cache, name -> new AtomicLong());
     }
 
-    private synchronized Check newCheck() {
+    /** Returns a check that has not been sent yet. Unlike a read, its caller also waits for it in an outage. */
+    synchronized Check fresh() {
         if (!sending) {
             sending = calls.startChecking(this::sendAll);
         }
         if (sending && next == null) {
             next = new Check();
         }
-        if (sending && !failing) {
-            return next;
-        }
+        return sending ? next : end(number(new Check()));
+    }
+
+    private synchronized Check newCheck() {
+        Check check = fresh();
         // In an outage, requests run their loads at once. The checks go on without them, until one succeeds.
-        Check failed = number(new Check());
-        failed.done.complete(null);
-        return failed;
+        return failing ? end(number(new Check())) : check;
+    }
+
+    private static Check end(Check check) {
+        long now = System.nanoTime();
+        long cover = COVER_FACTOR * (now - check.sentAt);
+        check.coversUntil = now + Math.min(Math.max(cover, MIN_COVER_NANOS), MAX_COVER_NANOS);
+        check.done.complete(null);
+        return check;
     }
 
     private synchronized Check number(Check check) {
@@ -117,9 +127,10 @@ final class Checks {
             try {
                 send(check);
             } catch (RuntimeException e) {
+                check.error = e;
                 fail(e);
             } finally {
-                check.done.complete(null);
+                end(check);
             }
         }
     }
@@ -155,7 +166,7 @@ final class Checks {
             failing = true;
         }
         if (waiting != null) {
-            number(waiting).done.complete(null); // its requests must not sit through a second timeout
+            end(number(waiting)); // its requests must not sit through a second timeout
         }
     }
 

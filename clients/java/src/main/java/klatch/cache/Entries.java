@@ -2,7 +2,9 @@ package klatch.cache;
 
 import com.github.benmanes.caffeine.cache.Cache;
 import com.github.benmanes.caffeine.cache.Caffeine;
+import java.util.List;
 import java.util.concurrent.atomic.AtomicLong;
+import java.util.concurrent.atomic.LongAdder;
 
 /** The values that one cache keeps in this process. It is thread-safe. */
 final class Entries {
@@ -11,6 +13,8 @@ final class Entries {
 
     /** The reads that needed neither a load nor a call of their own. */
     final AtomicLong hits;
+    /** The values that were dropped for lack of space. */
+    final LongAdder evictions = new LongAdder();
 
     private final Caches caches;
     private final Cache<String, Entry> entries;
@@ -21,6 +25,7 @@ final class Entries {
         entries = Caffeine.newBuilder()
                 .maximumWeight(maxBytes)
                 .weigher((String key, Entry entry) -> ENTRY_BYTES + 2 * key.length() + entry.bytes.length)
+                .evictionListener((key, entry, cause) -> evictions.increment())
                 .executor(Runnable::run) // evicts in the thread that adds, so that a flood cannot outrun the eviction
                 .build();
     }
@@ -46,6 +51,26 @@ final class Entries {
             entries.put(key, entry);
         }
         return valid;
+    }
+
+    void drop(String key) {
+        entries.invalidate(key);
+    }
+
+    void drop(String key, Entry entry) {
+        entries.asMap().remove(key, entry);
+    }
+
+    long size() {
+        return entries.estimatedSize();
+    }
+
+    /**
+     * Reports whether a request may use what an owner has returned for its own get, which was sent with these Purges. An
+     * invalidation that has arrived since does not matter, because the request began before it.
+     */
+    boolean mayUse(List<String> scopes, Purges purges) {
+        return purges == caches.checks.purges && !caches.invalidations.haveFailed(scopes) && purges.areStored(scopes);
     }
 
     /** Reports whether an entry has survived all invalidations that this process knows of. */

@@ -8,7 +8,7 @@ final class Entry {
     final byte[] bytes;
     /** The scopes whose invalidation makes the value outdated. */
     final List<String> scopes;
-    /** The only Purges that can judge {@link #epoch}. It is null if the value was loaded in an outage. */
+    /** The only Purges that can judge {@link #epoch}. It is null if the value must not be kept. */
     final Purges purges;
     /** The latest epoch at which the value is known to have been valid. It is guarded by {@link #purges}. */
     long epoch;

@@ -25,6 +25,8 @@ final class Flight {
 
     /** It is set when the flight has succeeded. */
     volatile Entry entry;
+    /** Whether the owner has returned a private value, for which each waiting request must send its own get. */
+    volatile boolean isPrivateHit;
     /** It is set when the load has failed. */
     volatile Throwable error;
     /** Whether the load's own request was interrupted or canceled, so that its error is not for the waiters. */

@@ -39,16 +39,6 @@ final class Invalidations {
         return !failed.isEmpty() && scopes.stream().anyMatch(failed::containsKey);
     }
 
-    /** Invalidates scopes of the cache whose own scope is "all". */
-    CompletableFuture<Void> invalidate(Request request, List<String> scopes, String all) {
-        return send(scopes).whenComplete((ignored, error) -> {
-            if (error != null) {
-                retryLater(scopes, all);
-            }
-            request.wrote(scopes, checks.expire());
-        });
-    }
-
     /** Takes over scopes whose invalidation or put has failed. This process uses none of their values meanwhile. */
     void retryLater(List<String> scopes, String all) {
         var failure = new Object();
@@ -58,12 +48,12 @@ final class Invalidations {
         scheduleRetry();
     }
 
-    private CompletableFuture<Void> send(List<String> scopes) {
+    /** Invalidates scopes. If that fails, the caller must call {@link #retryLater}. */
+    CompletableFuture<Void> send(List<String> scopes) {
         CompletableFuture<Void> sent = CompletableFuture.completedFuture(null);
         for (int start = 0; start < scopes.size(); start += MAX_SCOPES) {
             List<String> batch = scopes.subList(start, Math.min(start + MAX_SCOPES, scopes.size()));
-            sent = sent.thenCompose(ignored -> calls.write("invalidate", Map.of("scopes", batch)))
-                    .thenApply(response -> null);
+            sent = sent.thenCompose(ignored -> calls.invalidate(batch)).thenApply(response -> null);
         }
         return sent;
     }

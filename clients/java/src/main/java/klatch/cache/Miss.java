@@ -2,11 +2,11 @@ package klatch.cache;
 
 import static java.util.concurrent.CompletableFuture.completedFuture;
 
-import java.util.List;
 import java.util.Objects;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
+import java.util.function.Function;
 import java.util.function.Supplier;
 import java.util.stream.Stream;
 import klatch.client.TraceContext;
@@ -16,8 +16,6 @@ import klatch.client.TraceContext;
  * or starts its own.
  */
 final class Miss {
-    /** Stands for the owner's response that another process is loading the value. */
-    static final Entry PENDING = new Entry(null, List.of(), null, 0, 0);
     /** The least time between two gets of a pending key. */
     private static final long POLL_MILLIS = 100;
     /** How many of an error's causes are examined. They may form a cycle. */
@@ -32,6 +30,7 @@ final class Miss {
     private final Check since;
 
     private final Supplier<? extends CompletableFuture<?>> load;
+    private final Function<Object, Value> encode;
     private final Executor executor;
     /** The request's trace, for the steps that run on other threads. */
     private final TraceContext trace;
@@ -42,6 +41,7 @@ final class Miss {
             Request request,
             Check check,
             Supplier<? extends CompletableFuture<?>> load,
+            Function<Object, Value> encode,
             Executor executor) {
         this.cache = cache;
         this.key = key;
@@ -49,6 +49,7 @@ final class Miss {
         this.request = request;
         since = request.first;
         this.load = load;
+        this.encode = encode;
         this.executor = executor;
         trace = cache.caches.tracing.current();
     }
@@ -76,7 +77,11 @@ final class Miss {
         if (!started) {
             return attempt(isFirst);
         }
-        return (check.hasSucceeded() ? fetch(own) : load(own)).whenComplete((value, error) -> {
+        return fly(own);
+    }
+
+    private CompletableFuture<Object> fly(Flight own) {
+        return (check.hasSucceeded() ? fetch(own) : load(own, true)).whenComplete((value, error) -> {
             if (error != null) {
                 own.canceled |= isCancellation(error);
                 own.error = error;
@@ -99,10 +104,13 @@ final class Miss {
 
     /** Reports whether the result of a load could still be valid, given the first check of its request. */
     private boolean mayBeValid(Check first) {
-        return cache.entries.isValid(cache.newEntry(key, null, first.purges, first.epoch));
+        return cache.entries.isValid(new Entry(null, cache.scopesOf(key), first.purges, first.epoch, 0));
     }
 
     private CompletableFuture<Object> afterWaiting(Flight flight) {
+        if (flight.isPrivateHit) {
+            return fly(new Flight(since, null)); // nobody can find this flight, so all waiters ask at once
+        }
         Entry entry = flight.entry;
         if (entry != null && (flight.satisfies(check) || (check.hasSucceeded() && cache.entries.isValid(entry)))) {
             cache.entries.hits.incrementAndGet();
@@ -126,31 +134,33 @@ final class Miss {
         CompletableFuture<Void> pause = cache.caches.calls.delay(POLL_MILLIS);
         return trace.call(() -> cache.fetch(key, since, true))
                 .thenComposeAsync(
-                        entry -> {
-                            if (entry == PENDING) {
+                        fetched -> {
+                            if (fetched.isPending) {
                                 return pause.thenCompose(ignored -> fetch(flight));
                             }
-                            Lookup shared = cache.decode(entry);
+                            Lookup shared = cache.decode(fetched.entry);
                             if (!shared.isHit()) {
-                                return load(flight);
+                                return load(flight, fetched.isPrivate);
                             }
-                            end(flight, entry);
+                            flight.isPrivateHit = fetched.isPrivate;
+                            end(flight, fetched.entry);
                             return completedFuture(shared.value());
                         },
                         executor);
     }
 
-    /** Runs the load function, and reports the result to the waiting requests and to the owner. */
-    private CompletableFuture<Object> load(Flight flight) {
+    /** Runs the load function, and reports the result to the owner and to the waiting requests. */
+    private CompletableFuture<Object> load(Flight flight, boolean isPrivate) {
         return runLoad(() -> startLoad(flight))
-                .thenApply(value -> {
-                    end(flight, cache.newEntry(key, cache.codec.encode(value), since.purges, since.epoch));
-                    return value;
+                .thenApply(loaded -> {
+                    Value value = encode.apply(loaded);
+                    trace.run(() -> cache.sendFill(key, value, since));
+                    end(flight, cache.newEntry(key, value, isPrivate ? null : since.purges, since.epoch));
+                    return loaded;
                 })
-                .whenComplete((value, error) -> {
-                    if (since.hasSucceeded() && since.purges == cache.caches.checks.purges) {
-                        trace.run(() -> cache.caches.calls.fill(
-                                cache.offer(key, error == null ? flight.entry.bytes : null, since)));
+                .whenComplete((loaded, error) -> {
+                    if (error != null) {
+                        trace.run(() -> cache.sendFill(key, null, since));
                     }
                 });
     }
@@ -178,7 +188,7 @@ final class Miss {
     private void end(Flight flight, Entry entry) {
         flight.entry = entry;
         boolean kept = entry != null && cache.entries.keep(key, entry);
-        if (entry != null && !kept) {
+        if (entry != null && !kept && entry.purges != null) {
             request.addUnkept(entry, check);
         }
         cache.flights.remove(key, flight);

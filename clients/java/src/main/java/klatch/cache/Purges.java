@@ -54,6 +54,11 @@ final class Purges {
         return new HashMap<>(Map.of("source", source, "epoch", epoch));
     }
 
+    /** Reports whether none of the scopes has an invalidation that has failed at a node. */
+    synchronized boolean areStored(List<String> scopes) {
+        return scopes.stream().noneMatch(unstored::contains);
+    }
+
     /**
      * Reports whether an entry has survived all known invalidations. If so, it raises the entry's epoch, so that an
      * entry in use outlives the forgetting of old generations.

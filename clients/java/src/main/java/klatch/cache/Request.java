@@ -3,6 +3,7 @@ package klatch.cache;
 import java.util.Collection;
 import java.util.HashMap;
 import java.util.HashSet;
+import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
@@ -11,6 +12,7 @@ import java.util.concurrent.TimeUnit;
 /** The checks of one web request, or of one call outside a request. It is thread-safe. */
 public final class Request {
     private static final int MAX_WRITTEN = 1_024;
+    private static final int MAX_MISSES = 1_024;
     private static final int MAX_UNKEPT = 1_024;
     private static final long MAX_UNKEPT_BYTES = 16 << 20;
     /** How long the first check of a request counts for work that outlives the request. */
@@ -21,15 +23,15 @@ public final class Request {
      * what it loads is no newer than that check.
      */
     volatile Check first;
-    /** The latest check, which may not have its response yet. */
+    /** The latest check, which may not have its response yet. It is null if the next read needs a new one. */
     volatile Check latest;
-    /** The number of the last check that was sent before the request's latest invalidation or put had ended. */
-    volatile long wroteAfter;
 
-    /** The scopes that the request has invalidated or put. If one is missing, a later put only loses its value. */
+    /** The scopes that the request has invalidated or written. If one is missing, a later set only loses its value. */
     private final Set<String> written = new HashSet<>();
+    /** For the scopes of each key that the request has missed and not written since, what {@link #takeMiss} returns. */
+    private final Map<List<String>, Check> misses = new LinkedHashMap<>();
 
-    /** What the request has loaded since its latest check, but is too old for other requests, by its scopes. */
+    /** What the request has loaded since its latest check, but is too old for other requests, by its key's scopes. */
     private final Map<List<String>, Entry> unkept = new HashMap<>();
 
     private long unkeptBytes;
@@ -54,6 +56,17 @@ public final class Request {
         }
     }
 
+    /** Returns the request's first check, or one that has failed if it has made none. */
+    public Check firstCheck() {
+        Check check = first;
+        return check == null ? new Check() : check;
+    }
+
+    /** Makes the request check again before its next read. */
+    public void checkAgain() {
+        renew(null);
+    }
+
     synchronized void renew(Check check) {
         latest = check;
         unkept.clear();
@@ -64,7 +77,7 @@ public final class Request {
     synchronized void addUnkept(Entry entry, Check check) {
         boolean fits = unkept.size() < MAX_UNKEPT && unkeptBytes + entry.bytes.length <= MAX_UNKEPT_BYTES;
         if (check == latest && check.hasSucceeded() && fits) {
-            unkept.put(entry.scopes, entry);
+            unkept.put(entry.scopes.subList(0, 2), entry);
             unkeptBytes += entry.bytes.length;
         }
     }
@@ -75,14 +88,43 @@ public final class Request {
         return entry == null || entry.isExpired() ? null : entry;
     }
 
-    synchronized void wrote(Collection<String> scopes, long lastSerial) {
-        wroteAfter = Math.max(wroteAfter, lastSerial);
-        if (written.size() + scopes.size() <= MAX_WRITTEN) {
-            written.addAll(scopes);
+    /** Notes a miss. "scopes" are those of the cache and the key. */
+    synchronized void missed(List<String> scopes, boolean hasFailed) {
+        // The request's own deletion must not drop the value that it loads afterwards.
+        Check since = latest != null && scopes.stream().anyMatch(written::contains) ? latest : first;
+        if (hasFailed) {
+            misses.put(scopes, new Check());
+        } else {
+            misses.putIfAbsent(scopes, since); // the value may come from a load that began at the earlier miss
+        }
+        if (misses.size() > MAX_MISSES) {
+            misses.remove(misses.keySet().iterator().next());
         }
     }
 
-    synchronized boolean hasWritten(List<String> scopes) {
-        return scopes.stream().anyMatch(written::contains);
+    /**
+     * Forgets the miss of a key, and returns the check after which a deletion makes its load outdated. That check has
+     * failed if the read has. Returns null if the request has not missed the key.
+     */
+    synchronized Check takeMiss(List<String> scopes) {
+        return misses.remove(scopes);
+    }
+
+    /** Notes a write of some keys of a cache. */
+    synchronized void wrote(String cacheScope, Collection<String> keyScopes) {
+        keyScopes.forEach(scope -> misses.remove(List.of(cacheScope, scope)));
+        addWritten(keyScopes);
+    }
+
+    synchronized void cleared(String cacheScope) {
+        misses.keySet().removeIf(scopes -> scopes.contains(cacheScope));
+        addWritten(List.of(cacheScope));
+    }
+
+    private void addWritten(Collection<String> scopes) {
+        if (written.size() + scopes.size() <= MAX_WRITTEN) {
+            written.addAll(scopes);
+        }
+        checkAgain();
     }
 }

@@ -4,18 +4,20 @@ import static java.util.concurrent.CompletableFuture.completedFuture;
 
 import java.io.IOException;
 import java.lang.System.Logger.Level;
-import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Base64;
-import java.util.Collection;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Executor;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Function;
 import java.util.function.Supplier;
 import java.util.stream.Collectors;
+import klatch.cache.Write.Op;
 import klatch.client.Sha256;
 import klatch.client.TraceContext;
 
@@ -24,43 +26,47 @@ import klatch.client.TraceContext;
  *
  * <p>A read takes an executor. Unless the read can end at once, the executor runs the load function and completes the
  * future, so that the application's code cannot hold up the threads that call the nodes.
+ *
+ * <p>If a write fails, its future has a KlatchException. Except after an add, this process then stops using the old
+ * value, and invalidates the key in the background.
  */
 public final class SharedCache {
-    /** The nodes forget invalidations soon after this time. */
-    private static final Duration MAX_TTL = Duration.ofDays(28);
-    /** A larger value stays in this process, and its owner gets only a digest. */
-    private static final int MAX_SHARED_BYTES = 128 << 10;
-
     final Caches caches;
-    final Codec codec;
     final Entries entries;
+    final Scopes scopes;
     /** The latest flight of each key that has one. */
     final Map<String, Flight> flights = new ConcurrentHashMap<>();
 
     private final String name;
-    private final long ttlMillis;
-    private final Scopes scopes;
-    private final AtomicBoolean warned = new AtomicBoolean();
+    private final Codec codec;
+    /** The fills in flight, by their key's scope. */
+    private final Map<String, CompletableFuture<Void>> fills = new ConcurrentHashMap<>();
 
-    SharedCache(Caches caches, String name, Duration ttl, long maxBytes, Codec codec) {
+    private final AtomicBoolean warnedOfUnreadable = new AtomicBoolean();
+    private final AtomicBoolean warnedOfSize = new AtomicBoolean();
+
+    SharedCache(Caches caches, String name, long maxBytes, Codec codec) {
         this.caches = caches;
         this.name = name;
         this.codec = codec;
-        ttlMillis = Math.min(ttl.toMillis(), MAX_TTL.toMillis());
         scopes = new Scopes(caches.application, name);
         entries = new Entries(caches, name, maxBytes);
     }
 
     /** Returns the value of a key. On a miss, one caller in the cluster runs its load function, and the others wait. */
     public CompletableFuture<Object> get(
-            Request request, String key, Supplier<? extends CompletableFuture<?>> load, Executor executor) {
+            Request request,
+            String key,
+            Supplier<? extends CompletableFuture<?>> load,
+            Function<Object, Value> encode,
+            Executor executor) {
         Check check = caches.checks.of(request);
         return after(check, executor, () -> {
             Lookup local = decode(entries.find(key, check));
             if (local.isHit()) {
                 return completedFuture(local.value());
             }
-            return new Miss(this, key, request, check, load, executor).resolve();
+            return new Miss(this, key, request, check, load, encode, executor).resolve();
         });
     }
 
@@ -68,21 +74,49 @@ public final class SharedCache {
     public CompletableFuture<Lookup> peek(Request request, String key, Executor executor) {
         Check check = caches.checks.of(request);
         return after(check, executor, () -> {
+            if (!check.hasSucceeded()) {
+                return completedFuture(Lookup.FAILED);
+            }
             Lookup local = decode(entries.find(key, check));
-            if (local != Lookup.MISS || !check.hasSucceeded()) {
+            if (local != Lookup.MISS) {
                 return completedFuture(local);
             }
-            return fetch(key, null, false)
-                    .thenApplyAsync(
-                            entry -> {
-                                Lookup shared = decode(entry == Miss.PENDING ? null : entry);
-                                if (shared.isHit()) {
-                                    entries.keep(key, entry);
-                                }
-                                return shared;
-                            },
-                            executor);
+            return fetch(key, null, false).thenApplyAsync(fetched -> use(key, fetched), executor);
         });
+    }
+
+    private Lookup use(String key, Fetched fetched) {
+        if (fetched == Fetched.FAILED) {
+            return Lookup.FAILED;
+        }
+        Lookup found = decode(fetched.entry);
+        if (found.isHit()) {
+            entries.keep(key, fetched.entry);
+        } else if (fetched.isPrivate) {
+            return found.isUnreadable() ? Lookup.PRIVATE_UNREADABLE : Lookup.PRIVATE_MISS;
+        }
+        return found;
+    }
+
+    /**
+     * Reads a value that the caller has not cached yet, as in a transaction. It is a miss if its key has been
+     * invalidated after the check "since".
+     */
+    public CompletableFuture<Lookup> peekWithheld(
+            Request request, String key, Value value, Check since, Executor executor) {
+        Check check = caches.checks.of(request);
+        return after(check, executor, () -> {
+            Entry entry = newEntry(key, value, since.purges, since.epoch);
+            boolean valid = check.hasSucceeded() && !value.isExpired() && entries.isValid(entry);
+            return completedFuture(decode(valid ? entry : null));
+        });
+    }
+
+    /** Misses without reading. The request still gets its check, which a {@link #set} after this miss needs. */
+    public CompletableFuture<Lookup> skip(Request request, Executor executor) {
+        Check check = caches.checks.of(request);
+        return after(
+                check, executor, () -> completedFuture(check.hasSucceeded() ? Lookup.PRIVATE_MISS : Lookup.FAILED));
     }
 
     private static <T> CompletableFuture<T> after(Check check, Executor executor, Supplier<CompletableFuture<T>> read) {
@@ -90,125 +124,198 @@ public final class SharedCache {
     }
 
     /**
-     * Stores what a request has loaded after {@link #peek} has returned "miss". The value is dropped if the key has
-     * been invalidated since the request's first check. The future never fails.
+     * Caches the result of a load, unless the key has been invalidated since the request's first check. "miss" is what
+     * {@link #peek} has returned for that very key, or else {@link Lookup#PRIVATE_MISS}. The future never fails. It waits
+     * briefly for the owner, so that the next request, on any server, usually finds the value.
      */
-    public CompletableFuture<Void> putAfterMiss(Request request, String key, byte[] bytes, Lookup miss) {
-        Check since = request.first;
-        if (!since.hasSucceeded()) {
-            return completedFuture(null);
+    public CompletableFuture<Void> fill(Request request, String key, Value value, Lookup miss) {
+        Check since = request.firstCheck();
+        Entry entry = newEntry(key, value, miss.isPrivate ? null : since.purges, since.epoch);
+        entries.keep(key, entry);
+        CompletableFuture<Void> sent = sendFill(key, value, since);
+        if (!value.isTooLarge() && !miss.isUnreadable()) {
+            // Several processes may have loaded unequal values. Each gets the one that the owner has kept.
+            sent = sent.thenRun(() -> entries.drop(key, entry));
         }
-        if (miss == Lookup.UNREADABLE) {
-            // Another build can read the owner's value. If this one replaced it, the two would evict each other.
-            entries.keep(key, newEntry(key, bytes, since.purges, since.epoch));
-            return completedFuture(null);
-        }
-        Map<String, Object> body = offer(key, bytes, since);
-        body.put("afterMiss", true);
-        return sendPut(request, key, bytes, since, body).exceptionally(error -> null);
+        return miss == Lookup.FAILED ? completedFuture(null) : caches.calls.awaitBriefly(sent);
     }
 
-    /**
-     * Invalidates a key, and stores its new value, unless somebody else has invalidated the key since the request's
-     * check, or since "beforeChange", which is null or from {@link Caches#lastCheck}. It fails like an invalidation.
-     */
-    public CompletableFuture<Void> put(Request request, String key, byte[] bytes, Check beforeChange) {
-        Check since = checkForPut(request, key);
-        TraceContext trace = caches.tracing.current();
-        return since.done.thenCompose(ignored -> trace.call(() -> {
-            if (!since.hasSucceeded()) {
-                return invalidate(request, List.of(key));
-            }
-            Map<String, Object> body = offer(key, bytes, since);
-            if (beforeChange != null) {
-                // After a reset, the epoch of an earlier check may be that of another store.
-                long epoch = beforeChange.purges == since.purges ? beforeChange.epoch : 0;
-                body.replace("since", Math.min(since.epoch, epoch));
-            }
-            return sendPut(request, key, bytes, since, body);
-        }));
-    }
-
-    /** Returns the request's first check, unless the request's own invalidation or put has made that one outdated. */
-    private Check checkForPut(Request request, String key) {
-        if (request.first != null && !request.hasWritten(scopesOf(key))) {
-            return request.first;
-        }
-        Check latest = request.latest;
-        return latest != null && latest.serial > request.wroteAfter ? latest : caches.checks.of(request);
-    }
-
-    private CompletableFuture<Void> sendPut(
-            Request request, String key, byte[] bytes, Check since, Map<String, Object> body) {
-        List<String> scope = List.of(scopes.ofKey(key));
-        return caches.calls
-                .write("put", body)
-                .thenApply(response -> (Number) Calls.itemOf(response).get("epoch"))
-                .whenComplete((epoch, error) -> {
-                    if (error != null) {
-                        caches.invalidations.retryLater(scope, scopes.all);
-                    }
-                    boolean wasOnlyAFill = epoch != null && epoch.longValue() == since.epoch;
-                    if (!wasOnlyAFill) {
-                        request.wrote(scope, caches.checks.expire());
-                    }
-                    if (epoch != null) {
-                        entries.keep(key, newEntry(key, bytes, since.purges, epoch.longValue()));
-                    }
-                })
-                .thenApply(epoch -> null);
-    }
-
-    /**
-     * Invalidates keys on all servers. If that fails, the future has a KlatchException. This process then stops using
-     * the old values, and retries in the background.
-     */
-    public CompletableFuture<Void> invalidate(Request request, Collection<String> keys) {
-        List<String> named = keys.stream().map(scopes::ofKey).collect(Collectors.toList());
-        return caches.invalidations.invalidate(request, named, scopes.all);
-    }
-
-    /** Invalidates all keys, like {@link #invalidate}. */
-    public CompletableFuture<Void> invalidateAll(Request request) {
-        return caches.invalidations.invalidate(request, List.of(scopes.all), scopes.all);
-    }
-
-    /**
-     * Asks the key's owner. The result is a valid entry, {@link Miss#PENDING}, or null if the caller has to load. With
-     * "since", which may be null, the owner then makes other processes wait for that load.
-     */
-    CompletableFuture<Entry> fetch(String key, Check since, boolean wait) {
+    /** Reports the result of a load. Without a value, it tells the owner to let the waiting processes load. */
+    CompletableFuture<Void> sendFill(String key, Value value, Check since) {
         Purges purges = caches.checks.purges;
-        List<String> all = new ArrayList<>(scopesOf(key));
+        if (!since.hasSucceeded() || since.purges != purges) {
+            return completedFuture(null);
+        }
         Map<String, Object> body = header(purges, since);
-        body.put("keys", List.of(all.get(1)));
-        return caches.calls.get(body, wait).thenApply(item -> {
-            if (!"hit".equals(item.get("status"))) {
-                return "pending".equals(item.get("status")) ? Miss.PENDING : null;
+        body.put("items", List.of(item(key, value)));
+        CompletableFuture<Void> sent = caches.calls.fill(body);
+        String scope = scopes.ofKey(key);
+        CompletableFuture<Void> all = fills.merge(scope, sent, CompletableFuture::allOf);
+        all.thenRun(() -> fills.remove(scope, all));
+        return sent;
+    }
+
+    /** Waits for this process's fills of some keys. Otherwise an add could miss the value that has just been loaded. */
+    CompletableFuture<Void> afterFills(List<String> keyScopes) {
+        return CompletableFuture.allOf(
+                keyScopes.stream().map(fills::get).filter(Objects::nonNull).toArray(CompletableFuture[]::new));
+    }
+
+    /** Notes that {@link #peek} has missed, so that the request's next {@link #set} of that key may be a load. */
+    public void missed(Request request, String key, Lookup miss) {
+        request.missed(scopesOf(key), miss == Lookup.FAILED);
+    }
+
+    /**
+     * Stores a value. If the request has {@linkplain #missed missed} the key, the future never fails, and the key stays
+     * empty if somebody else has deleted it meanwhile. The result is whether the value has been stored.
+     */
+    public CompletableFuture<Boolean> set(Request request, String key, Value value) {
+        Check since = request.takeMiss(scopesOf(key));
+        if (since == null) {
+            return store(request, Op.SET, key, value, null);
+        }
+        if (!since.hasSucceeded()) {
+            retryAsInvalidation(List.of(scopes.ofKey(key)));
+            return completedFuture(false);
+        }
+        if (value.isTooLarge()) {
+            warn(warnedOfSize, sizeError(value).getMessage());
+        }
+        return store(request, Op.SET_AFTER_MISS, key, value, since).exceptionally(error -> false);
+    }
+
+    /** Stores a value. It leaves the key empty instead if somebody has deleted or written it after a check. */
+    public CompletableFuture<Boolean> put(Request request, String key, Value value, Check since) {
+        return store(request, Op.PUT, key, value, since);
+    }
+
+    /** Stores a value unless the key has one, and reports whether it has done so. */
+    public CompletableFuture<Boolean> add(Request request, String key, Value value) {
+        if (value.isTooLarge()) {
+            return CompletableFuture.failedFuture(sizeError(value));
+        }
+        return store(request, Op.ADD, key, value, null);
+    }
+
+    private CompletableFuture<Boolean> store(Request request, Op op, String key, Value value, Check since) {
+        if (value.isTooLarge()) {
+            return delete(request, List.of(key))
+                    .thenCompose(ignored -> CompletableFuture.failedFuture(sizeError(value)));
+        }
+        entries.drop(key);
+        return new Write(this, request, op, since).run(List.of(item(key, value)));
+    }
+
+    private IllegalArgumentException sizeError(Value value) {
+        return new IllegalArgumentException("The cache \"" + name + "\" cannot store a value of " + value.bytes.length
+                + " bytes. The limit is " + Value.MAX_BYTES);
+    }
+
+    /** Removes keys on all servers, and reports whether one of them had a value. */
+    public CompletableFuture<Boolean> delete(Request request, List<String> keys) {
+        return delete(request, Op.DELETE, keys);
+    }
+
+    /** Removes the keys whose value may have come from a load, and spares a lock that somebody has taken. */
+    public CompletableFuture<Boolean> deleteLoaded(Request request, List<String> keys) {
+        return delete(request, Op.DELETE_LOADED, keys);
+    }
+
+    /** Does what {@link #deleteLoaded} does, as part of a read. It waits and fails no more than a {@link #fill}. */
+    public CompletableFuture<Void> deleteLoadedQuietly(Request request, List<String> keys) {
+        return caches.calls.awaitBriefly(deleteLoaded(request, keys).handle((deleted, error) -> null));
+    }
+
+    private CompletableFuture<Boolean> delete(Request request, Op op, List<String> keys) {
+        keys.forEach(entries::drop);
+        TraceContext trace = caches.tracing.current();
+        CompletableFuture<Boolean> deleted = completedFuture(false);
+        for (int start = 0; start < keys.size(); start += Write.MAX_ITEMS) {
+            List<Map<String, Object>> items =
+                    keys.subList(start, Math.min(start + Write.MAX_ITEMS, keys.size())).stream()
+                            .map(key -> item(key, null))
+                            .collect(Collectors.toList());
+            deleted = deleted.thenCompose(earlier -> trace.call(() -> new Write(this, request, op, null))
+                    .run(items)
+                    .thenApply(latest -> earlier || latest));
+        }
+        return deleted.whenComplete((ignored, error) -> {
+            if (error != null && keys.size() > Write.MAX_ITEMS) { // the later batches have not been sent
+                retryAsInvalidation(keys.stream().map(scopes::ofKey).collect(Collectors.toList()));
             }
-            ((List<?>) item.getOrDefault("tags", List.of())).forEach(tag -> all.add((String) tag));
-            byte[] bytes = Base64.getDecoder().decode((String) item.get("value"));
-            long epoch = ((Number) item.getOrDefault("epoch", 0)).longValue();
-            long millisLeft = Math.min(((Number) item.get("ttlMs")).longValue(), ttlMillis);
-            var entry = new Entry(bytes, all, purges, epoch, millisLeft);
-            return entries.isValid(entry) ? entry : null;
         });
     }
 
-    /** Returns the body of a fill or a put. Without bytes, it tells the owner to let the waiting processes load. */
-    Map<String, Object> offer(String key, byte[] bytes, Check since) {
-        Map<String, Object> item = Map.of("key", scopes.ofKey(key));
-        if (bytes != null) {
-            boolean isShared = bytes.length <= MAX_SHARED_BYTES;
-            String encoded = Base64.getEncoder().encodeToString(isShared ? bytes : Sha256.of(bytes));
-            item = Map.of("key", item.get("key"), isShared ? "value" : "digest", encoded, "ttlMs", ttlMillis);
-        }
-        Map<String, Object> body = header(caches.checks.purges, since);
-        body.put("items", List.of(item));
-        return body;
+    /** Removes all keys on all servers. */
+    public CompletableFuture<Void> invalidateAll(Request request) {
+        List<String> all = List.of(scopes.all);
+        return caches.invalidations.send(all).whenComplete((ignored, error) -> {
+            if (error != null) {
+                retryAsInvalidation(all);
+            }
+            caches.checks.expire();
+            request.cleared(scopes.all);
+        });
     }
 
-    private Map<String, Object> header(Purges purges, Check since) {
+    void retryAsInvalidation(List<String> failed) {
+        caches.invalidations.retryLater(failed, scopes.all);
+    }
+
+    /** Returns the number of values in this process, of which some may be outdated. */
+    public long localSize() {
+        return entries.size();
+    }
+
+    /** Returns how many values this process has dropped for lack of space. */
+    public long localEvictions() {
+        return entries.evictions.sum();
+    }
+
+    /** Asks the key's owner. With "since", which may be null, the owner makes other processes wait for the load. */
+    CompletableFuture<Fetched> fetch(String key, Check since, boolean wait) {
+        Purges purges = caches.checks.purges;
+        List<String> all = new ArrayList<>(scopesOf(key));
+        Map<String, Object> body = header(purges, since);
+        body.put("version", 2);
+        body.put("keys", List.of(all.get(1)));
+        return caches.calls
+                .get(body, wait)
+                .thenApply(item -> {
+                    boolean isPrivate = Boolean.TRUE.equals(item.get("private"));
+                    if (!"hit".equals(item.get("status"))) {
+                        return new Fetched(null, "pending".equals(item.get("status")), isPrivate);
+                    }
+                    ((List<?>) item.getOrDefault("tags", List.of())).forEach(tag -> all.add((String) tag));
+                    if (!entries.mayUse(all, purges)) {
+                        return Fetched.FAILED;
+                    }
+                    // An integer, which only other clients store, has no bytes and so does not decode.
+                    byte[] bytes = Base64.getDecoder().decode((String) item.getOrDefault("value", ""));
+                    long epoch = ((Number) item.getOrDefault("epoch", 0)).longValue();
+                    long millisLeft = ((Number) item.get("ttlMs")).longValue();
+                    var entry = new Entry(bytes, all, isPrivate ? null : purges, epoch, millisLeft);
+                    return new Fetched(entry, false, isPrivate);
+                })
+                .exceptionally(error -> Fetched.FAILED);
+    }
+
+    /** Returns an item of a fill or a put. The value may be null. If it is too large, the owner gets its digest. */
+    private Map<String, Object> item(String key, Value value) {
+        var item = new HashMap<String, Object>(Map.of("key", scopes.ofKey(key)));
+        if (value != null) {
+            byte[] bytes = value.isTooLarge() ? Sha256.of(value.bytes) : value.bytes;
+            item.put(
+                    value.isTooLarge() ? "digest" : "value", Base64.getEncoder().encodeToString(bytes));
+            item.put("tags", value.alias == null ? List.of() : List.of(scopes.ofKey(value.alias)));
+            item.put("ttlMs", value.millisLeft());
+        }
+        return item;
+    }
+
+    /** Returns the common fields of a get, a fill and a put. "since" may be null. */
+    Map<String, Object> header(Purges purges, Check since) {
         Map<String, Object> body = purges.position();
         body.put("cache", name);
         if (since != null && since.purges == purges) {
@@ -217,8 +324,10 @@ public final class SharedCache {
         return body;
     }
 
-    Entry newEntry(String key, byte[] bytes, Purges purges, long epoch) {
-        return new Entry(bytes, scopesOf(key), purges, epoch, ttlMillis);
+    Entry newEntry(String key, Value value, Purges purges, long epoch) {
+        List<String> all =
+                value.alias == null ? scopesOf(key) : List.of(scopes.all, scopes.ofKey(key), scopes.ofKey(value.alias));
+        return new Entry(value.bytes, all, purges, epoch, value.millisLeft());
     }
 
     List<String> scopesOf(String key) {
@@ -233,9 +342,12 @@ public final class SharedCache {
         try {
             return new Lookup(codec.decode(entry.bytes));
         } catch (IOException e) {
-            Level level = warned.getAndSet(true) ? Level.DEBUG : Level.WARNING;
-            caches.log.write(level, "klatch: an unreadable value of the cache \"" + name + "\" is a miss: " + e, null);
+            warn(warnedOfUnreadable, "an unreadable value of the cache \"" + name + "\" is a miss: " + e);
             return Lookup.UNREADABLE;
         }
+    }
+
+    private void warn(AtomicBoolean warned, String message) {
+        caches.log.write(warned.getAndSet(true) ? Level.DEBUG : Level.WARNING, "klatch: " + message, null);
     }
 }

@@ -8,7 +8,7 @@
  *       responses.
  *   <li>{@code SharedCache} serves the values that are still valid. On a miss, it starts a {@code Flight}, which asks
  *       the key's owner, and runs the application's load function unless the owner has the value.
- *   <li>{@code Invalidations} sends invalidations and puts, and retries those that have failed.
+ *   <li>A {@code Write} sets, adds or deletes keys at their owners. {@code Invalidations} retries what has failed.
  *   <li>{@code Calls} has the threads that call the nodes, so that no method blocks. A caller that wants to block uses
  *       {@code Blocking}.
  * </ul>

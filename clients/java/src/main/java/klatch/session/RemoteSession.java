@@ -76,6 +76,9 @@ public final class RemoteSession {
             return false;
         }
         reply.orThrow();
+        if (takesTurn || onOverdue != null) {
+            request.checkCachesAgain();
+        }
         if (onOverdue != null) {
             lock = new ClusterLock(engine, credentials, key, reply, onOverdue);
         }
@@ -161,6 +164,7 @@ public final class RemoteSession {
         boolean denied = reply.isLocked() || reply.isGone() || reply.status() == 409;
         if (!denied) {
             lock = new ClusterLock(engine, credentials, key, reply.orThrow(), onOverdue);
+            request.checkCachesAgain();
         }
         return reply;
     }

@@ -9,6 +9,9 @@ import klatch.client.Snapshot;
  * for work outside the session's own requests, as when a job or an administrator changes the session.
  */
 public class WebRequest {
+    /** The request attribute in which a cache puts a Runnable for {@link #checkCachesAgain}. */
+    public static final String CACHE_HOOK = "klatch.cache.checkAgain";
+
     public final Credentials credentials = new Credentials();
 
     final Turn turn = new Turn(this);
@@ -21,6 +24,19 @@ public class WebRequest {
     /** Returns the request's path within the application, without the query. */
     public String path() {
         return "";
+    }
+
+    /** Returns an attribute of the request, or null. */
+    protected Object attribute(String name) {
+        return null;
+    }
+
+    /** Lets the request see what the previous holder of its session's lock or turn has written to a cache. */
+    final void checkCachesAgain() {
+        Object hook = attribute(CACHE_HOOK);
+        if (hook instanceof Runnable) {
+            ((Runnable) hook).run();
+        }
     }
 
     public final boolean isRequest() {

@@ -307,6 +307,11 @@ final class Exchange extends WebRequest implements AsyncListener {
     }
 
     @Override
+    protected Object attribute(String name) {
+        return request.getAttribute(name);
+    }
+
+    @Override
     public String path() {
         return path;
     }

@@ -65,6 +65,7 @@ class SharedCacheTest {
         final Caches caches;
         final SharedCache cache;
         volatile Client client;
+        volatile Duration ttl = Duration.ofMinutes(10);
         /** These get the name of each call, and may throw or block. */
         volatile Consumer<String> beforeCall = name -> {};
 
@@ -74,7 +75,7 @@ class SharedCacheTest {
             this.build = build;
             connect(node);
             caches = new Caches(application, () -> client, (level, line, cause) -> lines.add(line));
-            cache = caches.create("test", Duration.ofMinutes(10), 1 << 20, this);
+            cache = caches.create("test", 8 << 20, this);
             apps.add(this);
         }
 
@@ -97,9 +98,8 @@ class SharedCacheTest {
             };
         }
 
-        @Override
-        public byte[] encode(Object value) {
-            return (build + (value == null ? "" : "=" + value)).getBytes(UTF_8);
+        Value encode(Object value) {
+            return new Value((build + (value == null ? "" : "=" + value)).getBytes(UTF_8), ttl, null);
         }
 
         @Override
@@ -112,7 +112,16 @@ class SharedCacheTest {
         }
 
         CompletableFuture<Object> start(String key, Supplier<CompletableFuture<?>> load) {
-            return cache.get(new Request(), key, load, Runnable::run);
+            return start(new Request(), key, load);
+        }
+
+        CompletableFuture<Object> start(Request request, String key, Supplier<CompletableFuture<?>> load) {
+            return cache.get(request, key, load, this::encode, Runnable::run);
+        }
+
+        Object read(SharedCache from, Request request, String key, Supplier<Object> load) {
+            return Blocking.run(
+                    executor -> from.get(request, key, () -> completedFuture(load.get()), this::encode, executor));
         }
 
         /** Returns the cached value, or else loads the given one. */
@@ -135,12 +144,25 @@ class SharedCacheTest {
             if (found.isHit()) {
                 return found.value();
             }
-            cache.putAfterMiss(request, key, encode(loaded), found).join();
+            cache.fill(request, key, encode(loaded), found).join();
+            cache.afterFills(List.of(cache.scopes.ofKey(key))).join();
             return loaded;
         }
 
         void invalidate(String... keys) {
-            Blocking.join(cache.invalidate(new Request(), List.of(keys)));
+            Blocking.join(cache.delete(new Request(), List.of(keys)));
+        }
+
+        boolean set(String key, String value) {
+            return Blocking.join(cache.set(new Request(), key, encode(value)));
+        }
+
+        /** Returns a request that has missed a key, and may go on to set it. */
+        Request miss(Request request, String key) {
+            Lookup found = peek(request, key);
+            assertFalse(found.isHit());
+            cache.missed(request, key, found);
+            return request;
         }
 
         int count(String call) {
@@ -186,10 +208,6 @@ class SharedCacheTest {
         }
     }
 
-    private static Object read(SharedCache cache, Request request, String key, Supplier<Object> load) {
-        return Blocking.run(executor -> cache.get(request, key, () -> completedFuture(load.get()), executor));
-    }
-
     private static void until(BooleanSupplier condition) {
         for (int tries = 0; !condition.getAsBoolean(); tries++) {
             assertTrue(tries < 3_000, "the condition is still false");
@@ -201,6 +219,11 @@ class SharedCacheTest {
         new CompletableFuture<>()
                 .completeOnTimeout(null, millis, TimeUnit.MILLISECONDS)
                 .join();
+    }
+
+    /** Lets a check cover its requests for the rest of the test, however slow the machine is. */
+    private static void outlast(Check check) {
+        check.coversUntil = System.nanoTime() + Duration.ofHours(1).toNanos();
     }
 
     private static Consumer<String> failing(String names) {
@@ -229,16 +252,19 @@ class SharedCacheTest {
 
     @Test
     void pageOfHitsInSeveralCachesMakesOneCall() {
-        SharedCache other = a.caches.create("other", Duration.ofMinutes(1), 1 << 20, a);
+        SharedCache other = a.caches.create("other", 1 << 20, a);
         Supplier<List<Object>> page = () -> {
             var request = new Request();
-            return List.of(a.get(request, "1", "x"), a.get(request, "2", "y"), read(other, request, "1", () -> "z"));
+            return List.of(a.get(request, "1", "x"), a.get(request, "2", "y"), a.read(other, request, "1", () -> "z"));
         };
         page.get();
         until(() -> a.count("fill") == 3);
-        a.calls.clear();
-        assertEquals(List.of("x", "y", "z"), page.get());
-        assertEquals(List.of("check"), a.calls);
+        // A slow machine can outlast a check, so one of several pages is enough.
+        until(() -> {
+            a.calls.clear();
+            assertEquals(List.of("x", "y", "z"), page.get());
+            return a.calls.equals(List.of("check"));
+        });
     }
 
     @Test
@@ -267,15 +293,24 @@ class SharedCacheTest {
     }
 
     @Test
-    void requestSeesItsOwnInvalidationAndChecksAgainAfterThreeSeconds() {
+    void requestSeesItsOwnInvalidationAndChecksAgainWhenItsCheckIsOld() {
         var request = new Request();
         a.get(request, "own", "old");
         a.get(request, "other", "old");
-        a.cache.invalidate(request, List.of("own")).join();
+        a.cache.delete(request, List.of("own")).join();
         assertEquals("new", a.get(request, "own", "new"));
         b.invalidate("other");
-        request.latest.sentAt -= Duration.ofSeconds(3).toNanos();
+        request.latest.coversUntil = System.nanoTime();
         assertEquals("new", a.get(request, "other", "new"));
+    }
+
+    @Test
+    void checkCoversTenTimesItsDuration() {
+        a.beforeCall = name -> sleep(20);
+        Check check = a.caches.check(new Request()).join();
+        long elapsed = System.nanoTime() - check.sentAt;
+        long cover = check.coversUntil - check.sentAt;
+        assertTrue(cover >= Duration.ofMillis(220).toNanos() && cover <= 11 * elapsed, cover + " after " + elapsed);
     }
 
     @ParameterizedTest
@@ -284,7 +319,7 @@ class SharedCacheTest {
         var slow = new SlowLoad();
         var first = a.start("k", slow);
         slow.awaitStart();
-        (wholeCache ? b.cache.invalidateAll(new Request()) : b.cache.invalidate(new Request(), List.of("k"))).join();
+        (wholeCache ? b.cache.invalidateAll(new Request()) : b.cache.delete(new Request(), List.of("k"))).join();
         assertEquals("new", (sameProcess ? a : b).get("k", "new"));
         slow.finish("old");
         assertEquals("old", first.join());
@@ -298,6 +333,7 @@ class SharedCacheTest {
         a.get(request, "y", "old");
         b.invalidate("x", "y", "z");
         a.invalidate("other"); // makes the request check again
+        outlast(a.caches.check(request).join());
         a.get(request, "x", "old");
         assertEquals("old", a.get(request, "x", NOT_CACHED), "only its own request uses it again");
         a.get(request.afterEnd(), "z", "old");
@@ -313,7 +349,8 @@ class SharedCacheTest {
         a.caches.check(request).join();
         Check check = request.latest;
         for (String key : List.of("first", "second")) {
-            request.addUnkept(a.cache.newEntry(key, new byte[9 << 20], check.purges, check.epoch), check);
+            request.addUnkept(
+                    new Entry(new byte[9 << 20], a.cache.scopesOf(key), check.purges, check.epoch, 60_000), check);
         }
         assertTrue(request.findUnkept(a.cache.scopesOf("first"), check) != null);
         assertTrue(request.findUnkept(a.cache.scopesOf("second"), check) == null);
@@ -354,12 +391,15 @@ class SharedCacheTest {
     /** Returns the read of a waiter that shares the check of a load, and has joined that load before it fails. */
     private CompletableFuture<Object> waiterOf(Supplier<CompletableFuture<?>> failingLoad) {
         var request = new Request();
+        outlast(a.caches.check(request).join());
         var waiters = new ArrayList<CompletableFuture<Object>>();
         Supplier<CompletableFuture<?>> load = () -> {
-            waiters.add(a.cache.get(request, "k", () -> completedFuture("own"), Runnable::run));
+            waiters.add(a.start(request, "k", () -> completedFuture("own")));
             return failingLoad.get();
         };
-        assertThrows(RuntimeException.class, () -> Blocking.run(executor -> a.cache.get(request, "k", load, executor)));
+        assertThrows(
+                RuntimeException.class,
+                () -> Blocking.run(executor -> a.cache.get(request, "k", load, a::encode, executor)));
         return waiters.get(0);
     }
 
@@ -399,9 +439,9 @@ class SharedCacheTest {
     void timeoutOfTheLoadingRequestLeavesTheLoadToItsWaiters() {
         var slow = new SlowLoad();
         var request = new Request();
-        var impatient = a.cache.get(request, "k", slow, Runnable::run);
+        var impatient = a.start(request, "k", slow);
         slow.awaitStart();
-        var waiter = a.cache.get(request, "k", slow, Runnable::run);
+        var waiter = a.start(request, "k", slow);
         impatient.completeExceptionally(new TimeoutException());
         slow.finish("value");
         assertEquals("value", waiter.join());
@@ -421,15 +461,15 @@ class SharedCacheTest {
     @Test
     void loadRunsOnTheBlockedThreadAndMayReadOtherKeys() {
         Thread caller = Thread.currentThread();
-        assertEquals("inner", read(a.cache, new Request(), "outer", () -> {
+        assertEquals("inner", a.read(a.cache, new Request(), "outer", () -> {
             assertSame(caller, Thread.currentThread());
             return a.get("inner", "inner");
         }));
     }
 
     @Test
-    void largeValueStaysInItsProcessAndIsStillInvalidated() {
-        String large = "x".repeat(200_000);
+    void loadBeyondTheLimitStaysInItsProcessAndIsStillInvalidated() {
+        String large = "x".repeat(Value.MAX_BYTES);
         a.get("loaded", large);
         a.getOrPut("put", large);
         for (String key : List.of("loaded", "put")) {
@@ -441,28 +481,31 @@ class SharedCacheTest {
     }
 
     @Test
-    void putAfterMissReplacesDifferentLargeValueOfAnotherProcess() {
-        String large = "x".repeat(200_000);
-        a.getOrPut("equal", large);
-        b.getOrPut("equal", large);
-        assertTrue(a.peek(new Request(), "equal").isHit());
+    void largestValueIsSharedAndALargerWriteFails() {
+        String largest = "x".repeat(Value.MAX_BYTES - 2);
+        a.getOrPut("loaded", largest);
+        a.set("set", largest);
+        assertEquals(largest, b.get("loaded", NOT_CACHED));
+        assertEquals(largest, b.get("set", NOT_CACHED));
 
-        a.getOrPut("different", large);
-        b.getOrPut("different", large + "y");
-        assertFalse(a.peek(new Request(), "different").isHit());
-        assertTrue(b.peek(new Request(), "different").isHit());
+        assertThrows(IllegalArgumentException.class, () -> a.set("set", largest + "x"));
+        assertFalse(b.peek(new Request(), "set").isHit(), "the old value has stayed");
+        assertFalse(a.cache
+                .set(a.miss(new Request(), "set"), "set", a.encode(largest + "x"))
+                .join());
+        assertTrue(a.lines.toString().contains("cannot store a value of 921601 bytes"), a.lines::toString);
     }
 
     @Test
     void valuesExpireAndTheLimitInBytesEvictsOnlyInTheProcess() {
-        SharedCache brief = a.caches.create("brief", Duration.ofMillis(100), 1 << 20, a);
-        read(brief, new Request(), "k", () -> "old");
-        until(() -> read(brief, new Request(), "k", () -> "new").equals("new"));
+        a.ttl = Duration.ofMillis(100);
+        a.get("k", "old");
+        until(() -> a.get("k", "new").equals("new"));
 
-        SharedCache small = b.caches.create("small", Duration.ofMinutes(1), 1_000, b);
+        SharedCache small = b.caches.create("small", 1_000, b);
         String value = "x".repeat(1_000);
-        read(small, new Request(), "k", () -> value);
-        assertEquals(value, read(small, new Request(), "k", () -> NOT_CACHED));
+        b.read(small, new Request(), "k", () -> value);
+        assertEquals(value, b.read(small, new Request(), "k", () -> NOT_CACHED));
         assertTrue(b.count("get") >= 2);
     }
 
@@ -483,34 +526,121 @@ class SharedCacheTest {
     }
 
     @Test
-    void putAfterAMissIsDroppedIfAnInvalidationHasOvertakenIt() {
+    void fillIsDroppedIfAnInvalidationHasOvertakenIt() {
         var request = new Request();
         Lookup miss = a.peek(request, "k");
         b.invalidate("k");
-        a.cache.putAfterMiss(request, "k", a.encode("old"), miss).join();
+        a.cache.fill(request, "k", a.encode("old"), miss).join();
+        until(() -> a.count("fill") == 1);
         assertFalse(a.peek(new Request(), "k").isHit());
         assertFalse(b.peek(new Request(), "k").isHit());
     }
 
+    @ParameterizedTest
+    @CsvSource({"true,new", "true,", "false,new", "false,"})
+    void lateFillDoesNotOvertakeAWrite(boolean sameProcess, String written) {
+        var released = new CompletableFuture<Void>();
+        a.beforeCall = name -> {
+            if (name.equals("fill")) {
+                released.join();
+            }
+        };
+        assertEquals("old", a.get("k", "old"));
+        App writer = sameProcess ? a : b;
+        var write = written == null
+                ? writer.cache.delete(new Request(), List.of("k"))
+                : writer.cache.set(new Request(), "k", writer.encode(written));
+        if (!sameProcess) {
+            write.join();
+        }
+        released.complete(null);
+        assertEquals(sameProcess || written != null, write.join(), "a process deletes what it has just loaded");
+        until(() -> a.count("fill") == 1);
+        assertEquals(written, a.peek(new Request(), "k").value());
+        assertEquals(written, b.peek(new Request(), "k").value());
+    }
+
     @Test
-    void putReplacesTheValueEverywhereAlsoTwiceInOneRequest() {
+    void setReplacesTheValueEverywhereAlsoTwiceInOneRequest() {
         b.get("k", "old");
         var request = new Request();
         for (String value : List.of("first", "second")) {
-            a.cache.put(request, "k", a.encode(value), null).join();
+            a.cache.set(request, "k", a.encode(value)).join();
             assertEquals(value, a.get(request, "k", NOT_CACHED));
             assertEquals(value, b.get("k", NOT_CACHED));
         }
     }
 
     @Test
+    void setAfterAMissIsDroppedOnlyAfterSomebodyElsesDeletion() {
+        Request overtaken = a.miss(new Request(), "k");
+        b.invalidate("k");
+        assertFalse(a.cache.set(overtaken, "k", a.encode("old")).join());
+        assertFalse(b.peek(new Request(), "k").isHit());
+
+        Request last = a.miss(new Request(), "k");
+        b.set("k", "first");
+        assertTrue(a.cache.set(last, "k", a.encode("last")).join());
+        assertEquals("last", b.get("k", NOT_CACHED));
+
+        a.cache.delete(last, List.of("k")).join();
+        assertTrue(a.cache.set(a.miss(last, "k"), "k", a.encode("own")).join());
+        assertEquals("own", b.get("k", NOT_CACHED));
+    }
+
+    @Test
     void putThatAnotherHasOvertakenOnlyInvalidates() {
-        var request = new Request();
-        a.caches.check(request).join();
-        b.cache.put(new Request(), "k", b.encode("newer"), null).join();
-        a.cache.put(request, "k", a.encode("older"), null).join();
+        Check since = a.caches.check(new Request()).join();
+        b.set("k", "newer");
+        assertFalse(a.cache.put(new Request(), "k", a.encode("older"), since).join());
         assertFalse(a.peek(new Request(), "k").isHit());
         assertFalse(b.peek(new Request(), "k").isHit());
+    }
+
+    @Test
+    void writtenValueIsExactWithinARequest() {
+        var request = new Request();
+        outlast(a.caches.check(request).join());
+        for (String value : List.of("1", "2", "3")) {
+            b.set("k", value);
+            assertEquals(value, a.peek(request, "k").value());
+            assertEquals(value, a.get(request, "k", NOT_CACHED));
+        }
+    }
+
+    @Test
+    void privateHitIsNotSharedWithAWaitingRequest() {
+        b.set("k", "first");
+        var request = new Request();
+        outlast(a.caches.check(request).join());
+        var released = new CompletableFuture<Void>();
+        a.afterCall = name -> released.join();
+        var early = a.start(request, "k", () -> completedFuture(NOT_CACHED));
+        until(() -> a.count("get") == 1);
+        b.set("k", "second");
+        var late = a.start(request, "k", () -> completedFuture(NOT_CACHED));
+        released.complete(null);
+        assertEquals(List.of("first", "second"), List.of(early.join(), late.join()));
+    }
+
+    @Test
+    void valueThatIsOnlyReadEndsUpInTheProcess() {
+        b.set("k", "value");
+        until(() -> {
+            int gets = a.count("get");
+            assertEquals("value", a.get("k", NOT_CACHED));
+            return a.count("get") == gets;
+        });
+        b.set("k", "new");
+        assertEquals("new", a.get("k", NOT_CACHED));
+    }
+
+    @Test
+    void failedAddInvalidatesNothing() {
+        b.set("k", "lock");
+        a.beforeCall = failing("put");
+        assertThrows(KlatchException.class, () -> Blocking.join(a.cache.add(new Request(), "k", a.encode("mine"))));
+        assertEquals("lock", a.get("k", NOT_CACHED));
     }
 
     @Test
@@ -539,19 +669,38 @@ class SharedCacheTest {
     }
 
     @ParameterizedTest
-    @CsvSource({"invalidate", "put"})
+    @CsvSource({"invalidate", "delete", "set"})
     void failedWriteIsReportedTakesEffectInItsProcessAndIsRetried(String call) {
         a.get("k", "old");
         b.get("k", "old");
         a.beforeCall = failing("invalidate|put");
-        var write = call.equals("put")
-                ? a.cache.put(new Request(), "k", a.encode("new"), null)
-                : a.cache.invalidate(new Request(), List.of("k"));
+        CompletableFuture<?> write =
+                switch (call) {
+                    case "set" -> a.cache.set(new Request(), "k", a.encode("new"));
+                    case "delete" -> a.cache.delete(new Request(), List.of("k"));
+                    default -> a.cache.invalidateAll(new Request());
+                };
         assertThrows(KlatchException.class, () -> Blocking.join(write));
         assertEquals("new", a.get("k", "new"));
         a.beforeCall = name -> {};
         until(() -> b.get("k", "new").equals("new"));
         until(() -> a.get("k", NOT_CACHED).equals("new"));
+    }
+
+    @ParameterizedTest
+    @CsvSource({".*,0", "get|put|invalidate,0", "put|invalidate,1"})
+    void setAfterAMissFailsQuietlyAndBecomesAnInvalidation(String broken, int puts) {
+        var attempts = new AtomicInteger();
+        a.beforeCall = name -> {
+            attempts.addAndGet(name.equals("put") ? 1 : 0);
+            failing(broken).accept(name);
+        };
+        Request request = a.miss(new Request(), "k");
+        b.getOrPut("k", "old");
+        assertFalse(a.cache.set(request, "k", a.encode("new")).join());
+        assertEquals(puts, attempts.get());
+        a.beforeCall = name -> {};
+        until(() -> !b.peek(new Request(), "k").isHit());
     }
 
     @Test

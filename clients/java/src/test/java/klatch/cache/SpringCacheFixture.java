@@ -1,5 +1,6 @@
 package klatch.cache;
 
+import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
@@ -7,9 +8,9 @@ import java.net.URI;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Path;
 import java.util.List;
+import java.util.concurrent.Callable;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.TimeUnit;
-import java.util.function.BooleanSupplier;
 import java.util.regex.Pattern;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
@@ -32,7 +33,6 @@ import org.springframework.context.ConfigurableApplicationContext;
 @Timeout(value = 120, threadMode = ThreadMode.SEPARATE_THREAD)
 abstract class SpringCacheFixture {
     static final String NO_WEB = "spring.main.web-application-type=none";
-    static final String[] OUTAGE = {NO_WEB, "klatch.nodes=http://127.0.0.1:1", "klatch.timeout=1"};
     static TestNode node;
 
     static {
@@ -74,16 +74,28 @@ abstract class SpringCacheFixture {
     }
 
     static ConfigurableApplicationContext start(Class<?> configuration, String... properties) {
+        return builder(configuration, properties).run();
+    }
+
+    static SpringApplicationBuilder builder(Class<?> configuration, String... properties) {
         return new SpringApplicationBuilder(Base.class, configuration)
                 .properties("server.address=127.0.0.1", "server.port=0", "server.shutdown=immediate")
                 .properties("spring.application.name=shop", "klatch.nodes=" + node.url)
                 .properties("klatch.cache.enabled=true", "klatch.sessions.enabled=false")
-                .properties(properties)
-                .run();
+                .properties(properties);
+    }
+
+    /** Starts a server that reaches the node only through a gate. */
+    static ConfigurableApplicationContext start(Class<?> configuration, Gate gate) {
+        return start(configuration, NO_WEB, "klatch.nodes=" + gate.url, "klatch.discovery=false", "klatch.timeout=2");
     }
 
     static String get(ConfigurableApplicationContext server, String path) throws IOException {
-        return read("http://127.0.0.1:" + server.getEnvironment().getProperty("local.server.port") + path);
+        return read(url(server, path));
+    }
+
+    static String url(ConfigurableApplicationContext server, String path) {
+        return "http://127.0.0.1:" + server.getEnvironment().getProperty("local.server.port") + path;
     }
 
     /** Returns the number of checks that the node has served. */
@@ -101,8 +113,19 @@ abstract class SpringCacheFixture {
         }
     }
 
-    static void until(BooleanSupplier condition) throws InterruptedException {
-        for (int tries = 0; !condition.getAsBoolean(); tries++) {
+    /** Requires that a page of hits makes one check. A slow machine can outlast a check, so one of several is enough. */
+    static void assertOneCheck(ConfigurableApplicationContext server, String path) throws Exception {
+        get(server, path);
+        String page = get(server, path);
+        until(() -> {
+            long before = checks();
+            assertEquals(page, get(server, path));
+            return checks() - before == 1;
+        });
+    }
+
+    static void until(Callable<Boolean> condition) throws Exception {
+        for (int tries = 0; !condition.call(); tries++) {
             assertTrue(tries < 3_000, "the condition is still false");
             TimeUnit.MILLISECONDS.sleep(10);
         }

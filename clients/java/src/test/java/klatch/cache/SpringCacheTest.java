@@ -1,8 +1,8 @@
 package klatch.cache;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
-import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNotNull;
+import static org.junit.jupiter.api.Assertions.assertNotSame;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
@@ -14,6 +14,7 @@ import java.io.Serializable;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayList;
+import java.util.Collections;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
@@ -26,6 +27,7 @@ import java.util.concurrent.Executors;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Consumer;
+import java.util.function.IntFunction;
 import java.util.function.Supplier;
 import java.util.stream.Collectors;
 import java.util.stream.IntStream;
@@ -45,6 +47,7 @@ import org.springframework.cache.annotation.CacheConfig;
 import org.springframework.cache.annotation.CacheEvict;
 import org.springframework.cache.annotation.CachePut;
 import org.springframework.cache.annotation.Cacheable;
+import org.springframework.cache.annotation.Caching;
 import org.springframework.cache.concurrent.ConcurrentMapCacheManager;
 import org.springframework.cache.interceptor.SimpleKey;
 import org.springframework.context.ConfigurableApplicationContext;
@@ -95,6 +98,16 @@ class SpringCacheTest extends SpringCacheFixture {
         @CachePut(key = "#p0")
         public Object put(String key, Supplier<Object> write) {
             return write.get();
+        }
+
+        @Cacheable(key = "#p0")
+        public Object getSorted(List<String> ids, Supplier<Object> load) {
+            return load.get();
+        }
+
+        @Caching(cacheable = @Cacheable(key = "#p0"), put = @CachePut(key = "#p1"))
+        public Object getAndPut(String key, String other, Supplier<Object> load) {
+            return load.get();
         }
 
         @CacheEvict
@@ -259,17 +272,15 @@ class SpringCacheTest extends SpringCacheFixture {
 
     @Test
     void pageOfTwentyHitsMakesOneCallOnTheSessionsClient() throws Exception {
-        String page = get(first, "/catalog");
         var health = first.getBean(HealthSource.class).getHealth();
-        long checks = checks();
         long calls = health.getCalls();
-        assertEquals(page, get(first, "/catalog"));
-        assertEquals(1, checks() - checks);
+        assertOneCheck(first, "/catalog");
         assertTrue(health.getCalls() > calls);
 
+        long checks = checks();
         a.get("a0", NEVER);
         a.get("a0", NEVER);
-        assertEquals(3, checks() - checks, "outside a request, each call checks");
+        assertEquals(2, checks() - checks, "outside a request, each call checks");
     }
 
     @Test
@@ -304,12 +315,10 @@ class SpringCacheTest extends SpringCacheFixture {
     }
 
     private static void stampede(Consumer<Prices> visitor) throws Exception {
-        var visitors = IntStream.range(0, 16)
-                .<Callable<Object>>mapToObj(i -> Executors.callable(() -> visitor.accept(i % 2 == 0 ? a : b)))
-                .toList();
-        for (var done : THREADS.invokeAll(visitors)) {
-            done.get();
-        }
+        atOnce(i -> {
+            visitor.accept(i % 2 == 0 ? a : b);
+            return null;
+        });
     }
 
     private static Object slowly(Object value) {
@@ -326,6 +335,60 @@ class SpringCacheTest extends SpringCacheFixture {
         });
         assertNull(cache(first).get(key));
         assertNull(cache(second).get(key));
+    }
+
+    @Test
+    void putOfAMethodThatChangesItsArgumentIsALoad() {
+        var ids = new ArrayList<>(List.of("z", key));
+        a.getSorted(ids, () -> {
+            ids.sort(null);
+            elsewhere(() -> cache(second).putIfAbsent(ids, "written"));
+            return "old";
+        });
+        assertEquals("written", cache(first).get(ids, String.class));
+    }
+
+    @Test
+    void putBesideALoadIsAWrite() {
+        b.get("put" + key, () -> "old");
+        b.get("hand" + key, () -> "old");
+        a.getAndPut(key, "put" + key, () -> "new");
+        assertEquals("new", b.get("put" + key, NEVER));
+
+        a.get("loaded" + key, () -> {
+            cache(first).put("hand" + key, "new");
+            cache(first).put("loaded" + key, "written");
+            return "loaded";
+        });
+        assertEquals("new", b.get("hand" + key, NEVER));
+        assertEquals("written", b.get("loaded" + key, NEVER));
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void putIfAbsentAndEvictIfPresentSucceedForOneCaller(boolean hasNode) throws Exception {
+        try (var server = start(Shop.class, NO_WEB, "klatch.enabled=" + hasNode)) {
+            List<Cache> caches = List.of(cache(server), cache(hasNode ? second : server));
+            List<Cache.ValueWrapper> found = atOnce(i -> caches.get(i % 2).putIfAbsent(key, i));
+            int winner = found.indexOf(null);
+            assertEquals(
+                    15,
+                    found.stream()
+                            .filter(other -> other != null && other.get().equals(winner))
+                            .count());
+            assertEquals(1, Collections.frequency(atOnce(i -> caches.get(i % 2).evictIfPresent(key)), true));
+        }
+    }
+
+    private static <T> List<T> atOnce(IntFunction<T> call) throws Exception {
+        var results = new ArrayList<T>();
+        var calls = IntStream.range(0, 16)
+                .<Callable<T>>mapToObj(i -> () -> call.apply(i))
+                .toList();
+        for (var done : THREADS.invokeAll(calls)) {
+            results.add(done.get());
+        }
+        return results;
     }
 
     @Test
@@ -403,24 +466,89 @@ class SpringCacheTest extends SpringCacheFixture {
     }
 
     @ParameterizedTest
-    @CsvSource({"100,1", "1,9000000"})
+    @CsvSource({"100,1", "18,900000"})
     void putBeyondTheLimitsOfATransactionOnlyEvicts(int puts, int bytes) {
         read(b, false);
         transaction().executeWithoutResult(status -> {
-            IntStream.range(0, puts).forEach(i -> cache(first).put(key + i, new byte[bytes]));
-            cache(first).put(key, new byte[bytes]);
+            IntStream.range(0, puts).forEach(i -> a.put(key + i, () -> new byte[bytes]));
+            a.put(key, () -> new byte[bytes]);
             assertNull(cache(first).get(key), "the transaction does not hold the value");
             a.get("loaded" + key, () -> new byte[bytes]);
             assertNull(cache(first).get("loaded" + key));
             assertNotNull(cache(first).get(key + 0));
         });
         assertNull(cache(second).get(key));
+        assertNotNull(cache(second).get(key + 0));
     }
 
     @Test
-    void transactionWithVeryManyEvictionsClearsTheCache() {
-        read(b, false);
-        transaction().executeWithoutResult(status -> IntStream.range(0, 20_000).forEach(cache(first)::evict));
+    void transactionRepeatsMoreEvictionsThanFitIntoOneCall() {
+        transaction().executeWithoutResult(status -> IntStream.range(0, 250).forEach(i -> {
+            a.evict(key + i);
+            elsewhere(() -> b.get(key + i, () -> "old"));
+        }));
+        IntStream.range(0, 250).forEach(i -> assertNull(cache(second).get(key + i)));
+    }
+
+    /** Spring sorts all synchronizations whenever somebody lists them, and each published event may have added one. */
+    @Test
+    void useOfACacheDoesNotListTheTransactionsCallbacks() {
+        var comparisons = new AtomicInteger();
+        transaction().executeWithoutResult(status -> {
+            for (int i = 0; i < 50; i++) {
+                TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
+                    @Override
+                    public int getOrder() {
+                        comparisons.incrementAndGet();
+                        return 0;
+                    }
+                });
+                read(a, false);
+            }
+            assertEquals(0, comparisons.get());
+        });
+    }
+
+    @Test
+    void handWrittenPutActsAtOnceAndARollbackRemovesIt() {
+        for (boolean commits : List.of(false, true)) {
+            transaction().executeWithoutResult(status -> {
+                cache(first).evict(key);
+                cache(first).put(key, "put");
+                assertNull(cache(first).putIfAbsent("lock" + key, "mine"));
+                assertEquals("put", cache(first).get(key, String.class));
+                assertEquals("put", elsewhere(() -> b.get(key, NEVER)));
+                if (!commits) {
+                    status.setRollbackOnly();
+                }
+            });
+            assertEquals(commits ? "put" : null, cache(second).get(key, String.class));
+            assertEquals(commits ? "mine" : null, cache(second).get("lock" + key, String.class));
+        }
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void endOfATransactionSparesTheNextHoldersLock(boolean commits) {
+        transaction().executeWithoutResult(status -> {
+            assertNull(cache(first).putIfAbsent(key, "first"));
+            assertTrue(cache(first).evictIfPresent(key));
+            assertNull(elsewhere(() -> cache(second).putIfAbsent(key, "second")));
+            assertEquals("second", cache(first).putIfAbsent(key, "first").get());
+            if (!commits) {
+                status.setRollbackOnly();
+            }
+        });
+        assertEquals("second", b.get(key, NEVER));
+    }
+
+    @Test
+    void putAtTheCommitYieldsToALaterWrite() {
+        transaction().executeWithoutResult(status -> {
+            a.put(key, () -> "older");
+            elsewhere(() -> b.put(key, () -> "newer"));
+            assertEquals("loaded", a.get(key, () -> "loaded"), "the transaction's own value is outdated");
+        });
         assertNull(cache(second).get(key));
     }
 
@@ -429,11 +557,13 @@ class SpringCacheTest extends SpringCacheFixture {
 
     @ParameterizedTest
     @ValueSource(booleans = {true, false})
-    void failedEvictionAtTheCommitIsReportedAndSkipsNoCallback(boolean tolerant) {
-        try (var server = start(tolerant ? TolerantShop.class : Shop.class, OUTAGE)) {
+    void failedEvictionAtTheCommitIsReportedAndSkipsNoCallback(boolean tolerant) throws Exception {
+        try (var gate = new Gate(node);
+                var server = start(tolerant ? TolerantShop.class : Shop.class, gate)) {
             var callbacks = new AtomicInteger();
             Runnable commit = () -> transaction().executeWithoutResult(status -> {
                 server.getBean(Prices.class).evict(key);
+                gate.fail();
                 TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
                     @Override
                     public void afterCommit() {
@@ -471,7 +601,7 @@ class SpringCacheTest extends SpringCacheFixture {
         read(b, false);
         transaction().executeWithoutResult(status -> {
             update(2);
-            assertFalse(all ? cache(first).invalidate() : cache(first).evictIfPresent(key));
+            assertEquals(!all, all ? cache(first).invalidate() : cache(first).evictIfPresent(key));
             assertNull(elsewhere(() -> cache(second).get(key)));
             assertEquals(1, elsewhere(() -> read(b, false)));
         });
@@ -481,7 +611,7 @@ class SpringCacheTest extends SpringCacheFixture {
     @ParameterizedTest
     @ValueSource(booleans = {true, false})
     void changedClassIsAMiss(boolean sync) {
-        a.put(key, () -> new Release(true));
+        a.get(key, () -> new Release(true));
         var current = new Release(false);
         assertEquals(current, sync ? b.getOnce(key, () -> current) : b.get(key, () -> current));
         assertEquals(current, b.get(key, NEVER));
@@ -571,7 +701,7 @@ class SpringCacheTest extends SpringCacheFixture {
 
     @Test
     void unsupportedCallsSayWhatToDo() {
-        assertMessage("Redis port", () -> cache(first).putIfAbsent(key, 1));
+        assertMessage("The limit is 921600", () -> cache(first).put(key, new byte[900 << 10]));
         assertMessage("needs a toString()", () -> cache(first).get(new SimpleKey(1, new Object())));
         assertMessage("must be Serializable", () -> a.get(key, Object::new));
         assertMessage("must be Serializable", () -> a.getOnce(key, Object::new));
@@ -583,9 +713,16 @@ class SpringCacheTest extends SpringCacheFixture {
     }
 
     @Test
-    void cacheWithoutANodeRefusesWhatTheSharedOneDoes() {
+    void cacheWithoutANodeTreatsKeysAndValuesLikeTheSharedOne() {
         try (var server = start(Shop.class, NO_WEB, "klatch.enabled=false")) {
-            assertMessage("Redis port", () -> cache(server).putIfAbsent(key, 1));
+            cache(server).put(7L, new ArrayList<>());
+            assertNotSame(cache(server).get(7).get(), cache(server).get("7").get());
+            cache(server).put(List.of(1, 2), null);
+            assertNull(cache(server).get(new int[] {1, 2}).get());
+            cache(server).evict("1,2");
+            assertNull(cache(server).get(List.of(1, 2)));
+            assertEquals("inner", cache(server).get(key, () -> cache(server).get(key, () -> "inner")));
+            assertMessage("needs a toString()", () -> cache(server).get(new SimpleKey(1, new Object())));
             assertMessage("Serializable", () -> cache(server).put(key, new Object()));
         }
     }
@@ -596,9 +733,19 @@ class SpringCacheTest extends SpringCacheFixture {
     }
 
     @Test
+    void loadThatReachesItsOwnKeyAgainDoesNotWaitForItself() throws Exception {
+        try (var gate = new Gate(node);
+                var server = start(Shop.class, gate)) {
+            Prices prices = server.getBean(Prices.class);
+            assertEquals(1, prices.getOnce(key, () -> cache(server).get(key, () -> prices.getOnce(key, () -> 1))));
+            assertEquals(1, gate.count("get"), "an inner call has taken over the load");
+        }
+    }
+
+    @Test
     void eachCacheCanHaveItsOwnTtl() throws Exception {
         CacheManager manager = second.getBean(CacheManager.class);
-        assertTrue(manager.getCacheNames().containsAll(List.of("listed", "briefOffers")));
+        assertTrue(manager.getCacheNames().containsAll(List.of("listed", "prices")));
         Cache brief = manager.getCache("briefOffers");
         cache(second).put(key, 1);
         brief.put(key, 1);

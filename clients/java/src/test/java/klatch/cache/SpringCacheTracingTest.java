@@ -19,8 +19,7 @@ import org.springframework.cache.CacheManager;
 class SpringCacheTracingTest extends SpringCacheFixture {
     /** A response that serves for a check, a get and a put. */
     private static final FakeNode.Response RESPONSE = new FakeNode.Response(
-            200,
-            Map.of("source", "s", "epoch", 1, "reset", true, "items", List.of(Map.of("status", "load", "epoch", 1))));
+            200, Map.of("source", "s", "epoch", 1, "reset", true, "items", List.of(Map.of("status", "load"))));
 
     @Test
     void callsContinueTheCallersTraceExceptTheSharedCheck() throws Exception {
@@ -42,6 +41,9 @@ class SpringCacheTracingTest extends SpringCacheFixture {
             try (Scope span = inSpan(3)) {
                 cache.evict("b");
             }
+            try (Scope span = inSpan(5)) {
+                cache.clear();
+            }
             try (Scope span = inSpan(4)) {
                 // Spring 5's interface lacks this asynchronous read.
                 var retrieve = cache.getClass().getMethod("retrieve", Object.class);
@@ -56,7 +58,8 @@ class SpringCacheTracingTest extends SpringCacheFixture {
                         "get " + traceparent(1),
                         "fill " + traceparent(1),
                         "put " + traceparent(2),
-                        "invalidate " + traceparent(3),
+                        "put " + traceparent(3),
+                        "invalidate " + traceparent(5),
                         "get " + traceparent(4)),
                 calls);
     }

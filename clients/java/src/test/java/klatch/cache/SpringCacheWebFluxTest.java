@@ -7,12 +7,6 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 import static org.junit.jupiter.api.Assumptions.assumeFalse;
 
-import com.sun.net.httpserver.HttpExchange;
-import com.sun.net.httpserver.HttpServer;
-import java.io.IOException;
-import java.net.HttpURLConnection;
-import java.net.InetSocketAddress;
-import java.net.URI;
 import java.time.Duration;
 import java.util.List;
 import java.util.UUID;
@@ -97,6 +91,13 @@ class SpringCacheWebFluxTest extends SpringCacheFixture {
             return load.toFuture();
         }
 
+        @Cacheable(
+                cacheNames = {"prices", "offers"},
+                key = "#p0")
+        public Mono<String> getFromTwo(String key, Mono<String> load) {
+            return load;
+        }
+
         @CachePut(key = "#p0")
         public Mono<String> put(String key, String value) {
             return later(value);
@@ -165,7 +166,7 @@ class SpringCacheWebFluxTest extends SpringCacheFixture {
         Mono<String> catalog() {
             Mono<String> load = later(UUID.randomUUID().toString());
             return Flux.range(0, 10)
-                    .delayElements(Duration.ofMillis(1)) // each read begins on another thread
+                    .concatMap(i -> Mono.just(i).publishOn(Schedulers.parallel())) // each read is on another thread
                     .concatMap(i -> prices.get("a" + i, load).concatWith(prices.getOnce("b" + i, load)))
                     .collect(Collectors.joining());
         }
@@ -270,6 +271,41 @@ class SpringCacheWebFluxTest extends SpringCacheFixture {
         }
     }
 
+    /** Spring reads only the first cache of such a method, but puts into both. */
+    @Test
+    void putIntoTheSecondCacheIsALoadToo() throws Exception {
+        Cache offers = second.getBean(CacheManager.class).getCache("offers");
+        a.getFromTwo(key, later("loaded")).block();
+        until(() -> offers.get(key) != null);
+
+        Mono<String> overtaken =
+                Mono.fromRunnable(() -> offers.put("late" + key, "written")).thenReturn("old");
+        a.getFromTwo("late" + key, overtaken).block();
+        assertEquals("written", offers.get("late" + key).get());
+
+        try (var gate = new Gate(node);
+                var server = start(Prices.class, gate)) {
+            gate.fail();
+            assertEquals(
+                    "loaded",
+                    server.getBean(Prices.class)
+                            .getFromTwo(key, later("loaded"))
+                            .block());
+            assertEquals(0, gate.count("put"));
+        }
+    }
+
+    @Test
+    void loadThatReachesItsOwnKeyAgainDoesNotWaitForItself() throws Exception {
+        try (var gate = new Gate(node);
+                var server = start(Prices.class, gate)) {
+            Prices prices = server.getBean(Prices.class);
+            Mono<String> load = later("").flatMap(ignored -> prices.getOnce(key, later("inner")));
+            assertEquals("inner", prices.getOnce(key, load).block());
+            assertEquals(1, gate.count("get"), "the inner call has taken over the load");
+        }
+    }
+
     @Test
     void putStaysOnTheCallingThread() {
         USER.set("alice");
@@ -279,12 +315,12 @@ class SpringCacheWebFluxTest extends SpringCacheFixture {
 
     @ParameterizedTest
     @CsvSource({"true,true", "true,false", "false,true", "false,false"})
-    void putWithALateCheckIsStoredUnlessANewerOneHasOvertakenIt(boolean future, boolean overtaken) throws Exception {
-        try (var proxy = new SlowChecks();
+    void slowPutIsStoredUnlessANewerOneHasOvertakenIt(boolean future, boolean overtaken) throws Exception {
+        try (var proxy = new Gate(node);
                 var server = start(Prices.class, NO_WEB, "klatch.nodes=" + proxy.url, "klatch.discovery=false")) {
             Prices slow = server.getBean(Prices.class);
             slow.get(key, later("oldest")).block();
-            proxy.released = new CompletableFuture<>();
+            proxy.hold("put");
             CompletableFuture<String> put = future
                     ? slow.putAtOnceInFuture(key, "older")
                     : slow.putAtOnce(key, "older").toFuture();
@@ -292,7 +328,7 @@ class SpringCacheWebFluxTest extends SpringCacheFixture {
                 b.put(key, "newer").block();
             }
             assertFalse(put.isDone());
-            proxy.released.complete(null);
+            proxy.open();
             put.join();
             for (Prices reader : List.of(slow, b)) {
                 assertEquals(
@@ -308,41 +344,6 @@ class SpringCacheWebFluxTest extends SpringCacheFixture {
         assertEquals("first", cached().get());
         a.put(key, "second").block();
         assertNull(cached());
-    }
-
-    /** Forwards calls to the node. A check first waits for {@link #released}. */
-    private static final class SlowChecks implements AutoCloseable {
-        final String url;
-        volatile CompletableFuture<Void> released = CompletableFuture.completedFuture(null);
-
-        private final HttpServer server = HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 0);
-
-        SlowChecks() throws IOException {
-            server.createContext("/", this::forward).getServer().start();
-            url = "http://127.0.0.1:" + server.getAddress().getPort();
-        }
-
-        private void forward(HttpExchange exchange) throws IOException {
-            if (exchange.getRequestURI().getPath().endsWith("/check")) {
-                released.join();
-            }
-            var call = (HttpURLConnection)
-                    URI.create(node.url + exchange.getRequestURI()).toURL().openConnection();
-            call.setRequestProperty("Content-Type", "application/json");
-            call.setDoOutput(true);
-            exchange.getRequestBody().transferTo(call.getOutputStream());
-            byte[] body = call.getInputStream().readAllBytes();
-            exchange.getResponseHeaders().set("Content-Type", "application/json");
-            exchange.sendResponseHeaders(call.getResponseCode(), body.length);
-            exchange.getResponseBody().write(body);
-            exchange.close();
-        }
-
-        @Override
-        public void close() {
-            released.complete(null);
-            server.stop(0);
-        }
     }
 
     private static TransactionTemplate jdbcTransaction() {
@@ -424,10 +425,7 @@ class SpringCacheWebFluxTest extends SpringCacheFixture {
 
     @Test
     void pageOfTwentyHitsMakesOneCheck() throws Exception {
-        String page = get(first, "/catalog");
-        long checks = checks();
-        assertEquals(page, get(first, "/catalog"));
-        assertEquals(1, checks() - checks);
+        assertOneCheck(first, "/catalog");
     }
 
     @Test
@@ -478,10 +476,14 @@ class SpringCacheWebFluxTest extends SpringCacheFixture {
 
     @ParameterizedTest
     @ValueSource(booleans = {true, false})
-    void failedEvictionAtTheCommitIsReportedAndSkipsNoCallback(boolean tolerant) {
-        try (var server = start(tolerant ? TolerantShop.class : Prices.class, OUTAGE)) {
+    void failedEvictionAtTheCommitIsReportedAndSkipsNoCallback(boolean tolerant) throws Exception {
+        try (var gate = new Gate(node);
+                var server = start(tolerant ? TolerantShop.class : Prices.class, gate)) {
             var callback = new Callback();
-            Mono<?> work = server.getBean(Prices.class).evict(key).then(callback.register());
+            Mono<?> work = server.getBean(Prices.class)
+                    .evict(key)
+                    .then(callback.register())
+                    .doOnNext(any -> gate.fail());
             Mono<?> commit = TransactionalOperator.create(new Transactions()).transactional(work);
             if (tolerant) {
                 commit.block();
@@ -495,13 +497,15 @@ class SpringCacheWebFluxTest extends SpringCacheFixture {
     }
 
     @Test
-    void failedEvictionAtARollbackKeepsTheErrorAndSkipsNoCallback() {
-        try (var server = start(Prices.class, OUTAGE)) {
+    void failedEvictionAtARollbackKeepsTheErrorAndSkipsNoCallback() throws Exception {
+        try (var gate = new Gate(node);
+                var server = start(Prices.class, gate)) {
             var callback = new Callback();
             var failure = new IllegalStateException("no database");
             Mono<?> work = server.getBean(Prices.class)
                     .evict(key)
                     .then(callback.register())
+                    .doOnNext(any -> gate.fail())
                     .then(Mono.error(failure));
             Mono<?> rollback = TransactionalOperator.create(new Transactions()).transactional(work);
             assertEquals(failure, assertThrows(IllegalStateException.class, rollback::block));
@@ -530,7 +534,7 @@ class SpringCacheWebFluxTest extends SpringCacheFixture {
     }
 
     @Test
-    void reactiveTransactionDefersItsWrites() {
+    void reactiveTransactionRepeatsItsEvictionsAndWithholdsItsPuts() {
         var operator = TransactionalOperator.create(new Transactions());
         Mono<String> other = Mono.fromFuture(() -> b.get(key, later("old")).toFuture());
         assertEquals("old", operator.transactional(a.evict(key).then(other)).block());

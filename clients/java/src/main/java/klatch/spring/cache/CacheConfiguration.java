@@ -1,10 +1,12 @@
 package klatch.spring.cache;
 
+import io.micrometer.core.instrument.binder.MeterBinder;
 import klatch.spring.HealthSource;
 import klatch.spring.Settings;
 import org.springframework.beans.factory.ObjectProvider;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.context.properties.source.ConfigurationPropertyName;
-import org.springframework.cache.CacheManager;
 import org.springframework.cache.concurrent.ConcurrentMapCacheManager;
 import org.springframework.cache.interceptor.CacheAspectSupport;
 import org.springframework.context.ApplicationContext;
@@ -14,6 +16,7 @@ import org.springframework.context.annotation.ImportSelector;
 import org.springframework.core.env.Environment;
 import org.springframework.core.type.AnnotationMetadata;
 import org.springframework.util.Assert;
+import org.springframework.util.function.SingletonSupplier;
 
 /** Chooses the beans of {@link KlatchCacheAutoConfiguration}. */
 final class CacheConfiguration implements ImportSelector {
@@ -33,18 +36,68 @@ final class CacheConfiguration implements ImportSelector {
             return new String[0];
         }
         boolean hasNoNode = settings.isOff("klatch.enabled") || settings.isInMemory();
+        if (Boolean.TRUE.equals(settings.value("klatch.cache.evict-only", Boolean.class))) {
+            return hasNoNode ? new String[0] : new String[] {EvictOnly.class.getName()};
+        }
         return new String[] {(hasNoNode ? InMemory.class : Shared.class).getName()};
+    }
+
+    private static Encoder encoder(ApplicationContext application, CacheProperties properties) {
+        String filter = new Settings(application.getEnvironment()).text("klatch.serial-filter");
+        return new Encoder(
+                properties,
+                new SerialCodec(filter, application.getClassLoader()),
+                application.getBeanProvider(CacheSerializer.class).getIfAvailable(),
+                application.getBeanProvider(TtlFunction.class).getIfAvailable());
     }
 
     static class InMemory {
         @Bean
         ConcurrentMapCacheManager klatchCacheManager(ApplicationContext application) {
-            return new InMemoryCacheManager(application.getClassLoader());
+            return new InMemoryCacheManager(encoder(application, new CacheProperties(application.getEnvironment())));
+        }
+
+        @Bean
+        StartCheck klatchCacheStartCheck(ConfigurableListableBeanFactory beans, Environment environment) {
+            return new StartCheck(beans, new CacheProperties(environment), false);
+        }
+    }
+
+    @Import({Connection.class, Meters.class})
+    static class Shared {
+        @Bean
+        KlatchCacheManager klatchCacheManager(Callers callers, ApplicationContext application) {
+            var properties = CacheProperties.bind(application.getEnvironment());
+            return new KlatchCacheManager(callers, properties, encoder(application, properties));
+        }
+
+        @Bean
+        StartCheck klatchCacheStartCheck(ConfigurableListableBeanFactory beans, Environment environment) {
+            return new StartCheck(beans, new CacheProperties(environment), true);
+        }
+    }
+
+    @ConditionalOnClass(name = "io.micrometer.core.instrument.binder.MeterBinder")
+    static class Meters {
+        @Bean
+        MeterBinder klatchCacheMeters(ObjectProvider<KlatchCacheManager> manager) {
+            return new CacheMeters(manager);
+        }
+    }
+
+    /** Has no CacheManager bean, so that Spring Boot still creates the application's former one. */
+    @Import(Connection.class)
+    static class EvictOnly {
+        @Bean
+        static EvictOnlyCache.Installer klatchCacheEvictOnlyInstaller(ApplicationContext application) {
+            var properties = new CacheProperties(application.getEnvironment());
+            return new EvictOnlyCache.Installer(SingletonSupplier.of(() -> new KlatchCacheManager(
+                    application.getBean(Callers.class), properties, encoder(application, properties))));
         }
     }
 
     @Import({RequestFilters.Servlets.class, RequestFilters.WebFlux.class})
-    static class Shared {
+    static class Connection {
         @Bean
         Cluster klatchCacheCluster(Environment environment, ObjectProvider<HealthSource> sessions) {
             return new Cluster(new Settings(environment), sessions.getIfAvailable());
@@ -61,14 +114,6 @@ final class CacheConfiguration implements ImportSelector {
         @Bean
         static CallerAdvice.Installer klatchCacheAdviceInstaller(ObjectProvider<Callers> callers) {
             return new CallerAdvice.Installer(callers);
-        }
-
-        @Bean
-        CacheManager klatchCacheManager(Callers callers, ApplicationContext application) {
-            Environment environment = application.getEnvironment();
-            String filter = new Settings(environment).text("klatch.serial-filter");
-            var codec = new SerialCodec(filter, application.getClassLoader());
-            return new KlatchCacheManager(callers, CacheProperties.bind(environment), codec);
         }
     }
 }

@@ -2,19 +2,20 @@ package klatch.spring.cache;
 
 import java.time.Duration;
 import java.time.temporal.ChronoUnit;
-import java.util.HashMap;
+import java.util.Collection;
+import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.Objects;
 import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.stream.Collectors;
+import java.util.stream.Stream;
 import klatch.spring.Settings;
-import org.springframework.boot.context.properties.bind.BindHandler;
 import org.springframework.boot.context.properties.bind.Bindable;
 import org.springframework.boot.context.properties.bind.Binder;
-import org.springframework.boot.context.properties.bind.handler.NoUnboundElementsBindHandler;
 import org.springframework.boot.context.properties.source.ConfigurationPropertyName;
-import org.springframework.boot.context.properties.source.UnboundElementsSourceFilter;
 import org.springframework.boot.convert.DurationUnit;
+import org.springframework.core.annotation.AnnotationUtils;
 import org.springframework.core.env.Environment;
 import org.springframework.util.Assert;
 import org.springframework.util.unit.DataSize;
@@ -22,65 +23,85 @@ import org.springframework.util.unit.DataSize;
 /** The properties under "klatch.cache". */
 final class CacheProperties {
     private static final ConfigurationPropertyName SPRING_CACHE = ConfigurationPropertyName.of("spring.cache");
+    private static final Bindable<Duration> SECONDS = Bindable.of(Duration.class)
+            .withAnnotations(AnnotationUtils.synthesizeAnnotation(
+                    Map.of("value", ChronoUnit.SECONDS), DurationUnit.class, null));
 
-    /** The properties of one cache. Each may be null. Spring Boot calls the setters. */
-    static final class Limits {
-        @DurationUnit(ChronoUnit.SECONDS)
-        private Duration ttl;
+    private final Duration defaultTtl;
+    private final long defaultMaxBytes;
+    private final List<String> names;
+    private final Map<CacheLimit, Duration> ttls = new LinkedHashMap<>();
+    private final Map<CacheLimit, Long> sizes = new LinkedHashMap<>();
+    /** By the name of each cache that has stored a value. */
+    private final Map<String, Duration> matchedTtls = new ConcurrentHashMap<>();
 
-        private DataSize maxBytes;
-
-        public void setTtl(Duration ttl) {
-            Assert.isTrue(ttl.toMillis() > 0, "The ttl of a cache must be positive");
-            this.ttl = ttl;
-        }
-
-        public void setMaxBytes(DataSize maxBytes) {
-            Assert.isTrue(maxBytes.toBytes() > 0, "The max-bytes of a cache must be positive");
-            this.maxBytes = maxBytes;
+    /** Reads the properties, and ignores those of another cache, which a test or a move to klatch may still have. */
+    CacheProperties(Environment environment) {
+        Binder binder = Binder.get(environment);
+        defaultTtl = ttl(binder, ConfigurationPropertyName.of("klatch.cache.ttl"));
+        defaultMaxBytes = maxBytes(binder, ConfigurationPropertyName.of("klatch.cache.max-bytes"));
+        names = binder.bind("spring.cache.cache-names", Bindable.listOf(String.class))
+                .orElse(List.of());
+        for (CacheLimit limit : CacheLimit.all(environment)) {
+            if (limit.isTtl) {
+                ttls.put(limit, ttl(binder, limit.property));
+            } else {
+                sizes.put(limit, maxBytes(binder, limit.property));
+            }
         }
     }
 
-    private final Limits defaults = new Limits();
-    private final Map<String, Limits> caches = new HashMap<>();
+    private static Duration ttl(Binder binder, ConfigurationPropertyName property) {
+        Duration ttl = binder.bind(property, SECONDS).orElse(Duration.ofMinutes(10));
+        Assert.state(ttl.toMillis() > 0, property + " must be positive");
+        return ttl;
+    }
 
-    private CacheProperties() {
-        defaults.setTtl(Duration.ofMinutes(10));
-        defaults.setMaxBytes(DataSize.ofMegabytes(64));
+    private static long maxBytes(Binder binder, ConfigurationPropertyName property) {
+        DataSize size = binder.bind(property, Bindable.of(DataSize.class)).orElse(DataSize.ofMegabytes(64));
+        Assert.state(size.toBytes() > 0, property + " must be positive");
+        return size.toBytes();
     }
 
     /** Reads the properties, and stops the start if one of them, or one under "spring.cache", would have no effect. */
     static CacheProperties bind(Environment environment) {
         var settings = new Settings(environment);
         Set<ConfigurationPropertyName> unknown = settings.names(ConfigurationPropertyName.of("klatch.cache"));
-        List.of("enabled", "ttl", "max-bytes", "caches")
+        List.of("enabled", "application", "evict-only", "ttl", "max-bytes", "caches")
                 .forEach(name -> unknown.remove(ConfigurationPropertyName.of("klatch.cache." + name)));
         unknown.addAll(settings.names(SPRING_CACHE));
         unknown.remove(SPRING_CACHE.append("cache-names"));
         Assert.state(unknown.isEmpty(), "klatch's cache cannot honor the properties " + unknown + ". Remove them");
-
-        var properties = new CacheProperties();
-        Binder binder = Binder.get(environment);
-        binder.bind("klatch.cache", Bindable.ofInstance(properties.defaults));
-        var strict = new NoUnboundElementsBindHandler(BindHandler.DEFAULT, new UnboundElementsSourceFilter());
-        binder.bind("klatch.cache.caches", Bindable.mapOf(String.class, Limits.class), strict)
-                .ifBound(properties.caches::putAll);
-        binder.bind("spring.cache.cache-names", Bindable.listOf(String.class))
-                .ifBound(names -> names.forEach(name -> properties.caches.putIfAbsent(name, new Limits())));
-        return properties;
+        return new CacheProperties(environment);
     }
 
-    /** Returns the caches that the properties name. */
-    Set<String> names() {
-        return caches.keySet();
+    /** Returns the caches that spring.cache.cache-names lists. */
+    List<String> names() {
+        return names;
     }
 
     Duration ttl(String cache) {
-        return Objects.requireNonNullElse(caches.getOrDefault(cache, defaults).ttl, defaults.ttl);
+        return matchedTtls.computeIfAbsent(cache, name -> match(ttls, name, defaultTtl));
     }
 
     long maxBytes(String cache) {
-        return Objects.requireNonNullElse(caches.getOrDefault(cache, defaults).maxBytes, defaults.maxBytes)
-                .toBytes();
+        return match(sizes, cache, defaultMaxBytes);
+    }
+
+    private static <T> T match(Map<CacheLimit, T> limits, String cache, T otherwise) {
+        return limits.keySet().stream()
+                .filter(limit -> limit.matches(cache))
+                .findFirst()
+                .map(limits::get)
+                .orElse(otherwise);
+    }
+
+    /** Returns the properties of single caches that apply to none of these. */
+    List<String> unmatched(Collection<String> caches) {
+        return Stream.concat(ttls.keySet().stream(), sizes.keySet().stream())
+                .filter(limit -> caches.stream().noneMatch(limit::matches))
+                .map(limit -> limit.property.toString())
+                .distinct()
+                .collect(Collectors.toList());
     }
 }

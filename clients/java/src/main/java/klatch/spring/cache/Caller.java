@@ -1,28 +1,22 @@
 package klatch.spring.cache;
 
-import java.util.LinkedHashMap;
-import java.util.List;
-import java.util.Map;
 import java.util.Queue;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
 import klatch.cache.Blocking;
-import klatch.cache.Check;
-import klatch.cache.Lookup;
 import klatch.cache.Request;
-import klatch.cache.SharedCache;
 
 /** Whoever uses a cache: a web request, or one call of a method with a cache annotation. It is thread-safe. */
 final class Caller {
-    private static final int MAX_MISSES = 1_024;
-
     /** A method that returns a publisher gets another one at each subscription. */
     volatile Request request;
     /** The Caller of the surrounding web request, which may be this one. It is null outside a request. */
     final Caller web;
-    /** The last check from before a {@code @CachePut} method could change its data. It is null for other callers. */
-    volatile Check beforeChange;
+    /** It stays empty unless the Caller is the call of a method. */
+    final Annotations annotations = new Annotations();
+
+    volatile Loads loads = Loads.NONE;
     /** The transaction that surrounds an asynchronous call, whose put may come on any thread. It may be null. */
     volatile Transaction transaction;
     /** What {@link #whenSubscribed} waits for, or null. */
@@ -32,8 +26,6 @@ final class Caller {
 
     /** Whether the method returns a future or a publisher. It may run on an event loop, so it must not block. */
     private final boolean async;
-    /** The misses that no put has followed yet, by cache and key, oldest first. */
-    private final Map<List<Object>, Lookup> misses = new LinkedHashMap<>();
     /** Completes when all writes so far have ended. It fails if one of them has. */
     private CompletableFuture<Void> writes = CompletableFuture.completedFuture(null);
 
@@ -46,17 +38,29 @@ final class Caller {
         async = false;
     }
 
-    /**
-     * Creates the Caller of a method. "outer" is the Caller that it is called from, and "web" that of the web request.
-     * Both may be null.
-     */
-    Caller(Caller outer, Caller web, boolean async) {
-        this.web = web;
+    /** Creates the Caller of a method. "outer" is the Caller that it is called from, or null. */
+    Caller(Caller outer, boolean async) {
         this.async = async;
+        web = outer == null ? null : outer.web;
         request = requestOf(web);
         if (outer != null) {
             writes = outer.afterWrites(); // so that the method sees what its caller has just evicted
+            loads = outer.loads;
         }
+    }
+
+    /** Returns the Caller of a load function that this one has passed to a cache. */
+    Caller forLoad() {
+        var load = new Caller(this, false);
+        load.request = request;
+        load.transaction = transaction;
+        load.end(); // a cache that the function gets, and stores in a field, must not remember this request
+        return load;
+    }
+
+    /** Reports whether this thread is in Spring's interceptor, for a method whose puts all come on this thread. */
+    boolean isInterceptingBlockingCall() {
+        return !async && annotations.isIntercepting();
     }
 
     private static Request requestOf(Caller web) {
@@ -99,27 +103,11 @@ final class Caller {
         return ended;
     }
 
-    synchronized void missed(SharedCache cache, String key, Lookup miss) {
-        misses.put(List.of(cache, key), miss);
-        if (misses.size() > MAX_MISSES) {
-            misses.remove(misses.keySet().iterator().next());
-        }
-    }
-
-    synchronized boolean hasMissed(SharedCache cache, String key) {
-        return misses.containsKey(List.of(cache, key));
-    }
-
-    /** Forgets and returns the miss of a key, or returns null. */
-    synchronized Lookup takeMiss(SharedCache cache, String key) {
-        return misses.remove(List.of(cache, key));
-    }
-
     /**
      * Performs an invalidation or a put. Spring's methods for those return no future, so for an asynchronous method,
      * this only queues the write. {@link CallerAdvice} then holds back the method's result until {@link #takeWrites} is done.
      */
-    void write(Supplier<CompletableFuture<Void>> write) {
+    void write(Supplier<CompletableFuture<?>> write) {
         synchronized (this) {
             if (async) {
                 writes = CompletableFuture.allOf(writes, afterWrites().thenCompose(ignored -> write.get()));

@@ -1,8 +1,11 @@
 package klatch.spring.cache;
 
+import java.lang.reflect.AccessibleObject;
+import java.lang.reflect.Method;
 import java.util.Collection;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Supplier;
+import java.util.function.UnaryOperator;
 import klatch.cache.Caches;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.aopalliance.intercept.MethodInvocation;
@@ -13,6 +16,7 @@ import org.springframework.cache.interceptor.BeanFactoryCacheOperationSourceAdvi
 import org.springframework.cache.interceptor.CacheInterceptor;
 import org.springframework.cache.interceptor.CacheOperation;
 import org.springframework.cache.interceptor.CachePutOperation;
+import org.springframework.core.KotlinDetector;
 import org.springframework.core.PriorityOrdered;
 import org.springframework.core.ReactiveAdapter;
 import org.springframework.core.ReactiveAdapterRegistry;
@@ -70,9 +74,12 @@ final class CallerAdvice implements MethodInterceptor {
             return new ReactiveCall(this, callers.get(), invocation, caller).run(adapter);
         }
         try {
-            return proceed(invocation, caller);
+            return proceed(invocation, caller, UnaryOperator.identity());
         } finally {
             caller.end();
+            if (!KotlinDetector.isSuspendingFunction(invocation.getMethod())) {
+                caller.annotations.finish();
+            }
         }
     }
 
@@ -81,14 +88,13 @@ final class CallerAdvice implements MethodInterceptor {
      * asynchronous method can neither block for a new check nor leave its caller's thread, so it takes an earlier one.
      */
     private Caller begin(MethodInvocation invocation, boolean async) {
-        Caller outer = callers.get().current();
-        var caller = new Caller(outer, outer == null ? null : outer.web, async);
+        var caller = new Caller(callers.get().current(), async);
         if (hasCachePut(invocation)) {
             Caches caches = callers.get().caches;
             if (!async) {
                 caches.check(caller.request).join();
             }
-            caller.beforeChange = caches.lastCheck();
+            caller.annotations.beforeChange = caches.lastCheck();
         }
         return caller;
     }
@@ -102,7 +108,7 @@ final class CallerAdvice implements MethodInterceptor {
 
     private Object invokeFuture(MethodInvocation invocation, Caller caller) throws Throwable {
         caller.transaction = callers.get().threadTransaction();
-        var result = (CompletableFuture<?>) proceed(invocation, caller);
+        var result = (CompletableFuture<?>) proceed(invocation, caller, UnaryOperator.identity());
         if (result == null) {
             caller.end();
             return null;
@@ -115,6 +121,7 @@ final class CallerAdvice implements MethodInterceptor {
     /** Ends an asynchronous call. The future completes when its evictions and puts have taken effect. */
     CompletableFuture<Void> finish(Caller caller) {
         caller.end();
+        caller.annotations.finish();
         return resume(caller.takeWrites());
     }
 
@@ -125,12 +132,63 @@ final class CallerAdvice implements MethodInterceptor {
                 : call.whenCompleteAsync((value, error) -> {}, callers.get().executor());
     }
 
-    Object proceed(MethodInvocation invocation, Caller caller) throws Throwable {
+    /** Runs Spring's interceptor. "wrap" gets what the method itself returns. */
+    Object proceed(MethodInvocation invocation, Caller caller, UnaryOperator<Object> wrap) throws Throwable {
         Caller previous = callers.get().swap(caller);
+        caller.annotations.interceptor = Thread.currentThread();
         try {
-            return interceptor.invoke(invocation);
+            return interceptor.invoke(new Body(invocation, caller, wrap));
         } finally {
+            caller.annotations.interceptor = null;
             callers.get().swap(previous);
+        }
+    }
+
+    /** Runs the method itself, whose uses of a cache are hand-written. */
+    private static final class Body implements MethodInvocation {
+        private final MethodInvocation invocation;
+        private final Caller caller;
+        private final UnaryOperator<Object> wrap;
+
+        Body(MethodInvocation invocation, Caller caller, UnaryOperator<Object> wrap) {
+            this.invocation = invocation;
+            this.caller = caller;
+            this.wrap = wrap;
+        }
+
+        @Override
+        public Object proceed() throws Throwable {
+            caller.subscription = null; // the method may block on its own reads
+            Annotations annotations = caller.annotations;
+            if (!annotations.isIntercepting()) {
+                return wrap.apply(invocation.proceed());
+            }
+            annotations.interceptor = null;
+            try {
+                return wrap.apply(invocation.proceed());
+            } finally {
+                annotations.interceptor = Thread.currentThread();
+            }
+        }
+
+        @Override
+        public Method getMethod() {
+            return invocation.getMethod();
+        }
+
+        @Override
+        public Object[] getArguments() {
+            return invocation.getArguments();
+        }
+
+        @Override
+        public Object getThis() {
+            return invocation.getThis();
+        }
+
+        @Override
+        public AccessibleObject getStaticPart() {
+            return invocation.getStaticPart();
         }
     }
 }

@@ -2,7 +2,9 @@ package klatch.spring.cache;
 
 import java.lang.System.Logger.Level;
 import java.util.List;
+import java.util.Objects;
 import java.util.Set;
+import java.util.stream.Stream;
 import klatch.cache.Caches;
 import klatch.client.Client;
 import klatch.client.ClientHealth;
@@ -36,8 +38,11 @@ final class Cluster implements SmartInitializingSingleton, AutoCloseable {
         this.sessions = sessions;
         Assert.state(
                 property("nodes") != null, "klatch's cache needs klatch.nodes. In tests, set klatch.enabled=false");
-        String application =
-                property("application") != null ? property("application") : text("spring.application.name");
+        String application = Stream.of("klatch.cache.application", "klatch.application", "spring.application.name")
+                .map(this::text)
+                .filter(Objects::nonNull)
+                .findFirst()
+                .orElse(null);
         Assert.state(
                 application != null,
                 "klatch needs spring.application.name or klatch.application, or this application would get the cached "
@@ -51,7 +56,7 @@ final class Cluster implements SmartInitializingSingleton, AutoCloseable {
         if (sessions == null) {
             ownClient(); // a wrong setting stops the start
         }
-        LOG.info("klatch: provides the caches of the application \"" + application + "\"");
+        LOG.info("klatch: the caches belong to the application \"" + application + "\"");
     }
 
     @Override

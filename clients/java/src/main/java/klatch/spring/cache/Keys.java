@@ -6,6 +6,7 @@ import java.io.ObjectOutputStream;
 import java.io.ObjectStreamClass;
 import java.io.OutputStream;
 import java.io.UncheckedIOException;
+import java.lang.reflect.Method;
 import java.nio.charset.StandardCharsets;
 import java.util.Arrays;
 import java.util.Collection;
@@ -16,7 +17,9 @@ import java.util.Set;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import org.springframework.cache.interceptor.SimpleKey;
+import org.springframework.util.ClassUtils;
 import org.springframework.util.ObjectUtils;
+import org.springframework.util.ReflectionUtils;
 
 /**
  * Converts Spring's keys to texts that are the same on all servers. A single value becomes its toString(), as on Redis,
@@ -59,10 +62,48 @@ final class Keys {
         String text = key instanceof Enum ? ((Enum<?>) key).name() : key.toString(); // constants may share a label
         String type = key.getClass().getName();
         if (text.startsWith(type) && text.equals(type + "@" + Integer.toHexString(key.hashCode()))) {
-            throw new IllegalArgumentException(
-                    "A cache key of the type " + type + " needs a toString() that identifies it on all servers");
+            return textOfUnpaged(key);
         }
         return text.startsWith(MARK) ? MARK + text : text;
+    }
+
+    /**
+     * Returns the text of Spring Data's Pageable.unpaged(), which has no toString(). Other such objects are refused: their
+     * hash codes may be equal although they differ, and may differ between servers although they are equal.
+     */
+    private static String textOfUnpaged(Object key) {
+        for (Class<?> type : ClassUtils.getAllInterfaces(key)) {
+            if (type.getName().equals("org.springframework.data.domain.Pageable")
+                    && Boolean.TRUE.equals(call(type, "isUnpaged", key))) {
+                return MARK + "unpaged " + call(type, "getSort", key);
+            }
+        }
+        throw new IllegalArgumentException("A cache key of the type "
+                + key.getClass().getName() + " needs a toString() that identifies it on all servers");
+    }
+
+    private static Object call(Class<?> type, String getter, Object target) {
+        Method method = ClassUtils.getMethod(type, getter);
+        return ReflectionUtils.invokeMethod(method, target);
+    }
+
+    /**
+     * Returns the text that Spring Data Redis gives a key with several parts, such as "1,2" for a list, or else null. An
+     * application may evict the key by that text. It cannot be the key's own, because several keys may share it.
+     */
+    static String aliasOf(Object key) {
+        boolean hasParts = key instanceof SimpleKey || key instanceof Collection || ObjectUtils.isArray(key);
+        return hasParts ? textOf(join(key)) : null;
+    }
+
+    private static String join(Object key) {
+        if (ObjectUtils.isArray(key)) {
+            return join(Arrays.asList(ObjectUtils.toObjectArray(key)));
+        }
+        if (key instanceof Collection) {
+            return ((Collection<?>) key).stream().map(Keys::join).collect(Collectors.joining(","));
+        }
+        return key instanceof Enum ? ((Enum<?>) key).name() : String.valueOf(key);
     }
 
     /**

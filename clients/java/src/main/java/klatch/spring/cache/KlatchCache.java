@@ -2,40 +2,56 @@ package klatch.spring.cache;
 
 import static java.util.concurrent.CompletableFuture.completedFuture;
 
-import java.io.IOException;
 import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 import java.util.function.Supplier;
 import klatch.cache.Blocking;
-import klatch.cache.Codec;
 import klatch.cache.Lookup;
+import klatch.cache.Request;
 import klatch.cache.SharedCache;
+import klatch.cache.Value;
+import klatch.client.KlatchException;
 import klatch.spring.cache.Transaction.Change;
 import org.springframework.cache.Cache;
 import org.springframework.cache.support.SimpleValueWrapper;
 
 /** Spring's interface to a {@link SharedCache}. The methods "retrieve" implement those of Spring 6.1 and later. */
 final class KlatchCache implements Cache {
+    /** How often putIfAbsent tries again if the key has had a value for its add, but none for its get. */
+    private static final int MAX_ADDS = 64;
+
     final SharedCache shared;
+    final Statistics statistics;
 
     private final String name;
-    private final Codec codec;
+    private final Encoder encoder;
     private final Callers callers;
     /** The call of a method during which this object was handed out, or null. */
     private final Caller call;
+    /** Whether Spring's interceptor has got this object, and not the method's body. */
+    private final boolean isForInterceptor;
 
-    KlatchCache(String name, SharedCache shared, Codec codec, Callers callers, Caller call) {
+    KlatchCache(String name, SharedCache shared, Encoder encoder, Callers callers) {
         this.name = name;
         this.shared = shared;
-        this.codec = codec;
+        this.encoder = encoder;
         this.callers = callers;
-        this.call = call;
+        statistics = new Statistics();
+        call = null;
+        isForInterceptor = false;
     }
 
-    KlatchCache forCall(Caller caller) {
-        return new KlatchCache(name, shared, codec, callers, caller);
+    /** Creates the view of a cache for the call that is running on this thread. */
+    KlatchCache(KlatchCache cache, Caller call) {
+        name = cache.name;
+        shared = cache.shared;
+        encoder = cache.encoder;
+        callers = cache.callers;
+        statistics = cache.statistics;
+        this.call = call;
+        isForInterceptor = call.annotations.isIntercepting();
     }
 
     @Override
@@ -51,13 +67,15 @@ final class KlatchCache implements Cache {
     @Override
     public ValueWrapper get(Object key) {
         String text = Keys.textOf(key);
-        return Blocking.run(executor -> find(reader(), text, executor));
+        Caller caller = reader();
+        return Blocking.run(executor -> find(caller, caller.annotations.isIntercepting(), key, text, executor));
     }
 
     public CompletableFuture<?> retrieve(Object key) {
         String text = Keys.textOf(key);
         Caller caller = reader();
-        return caller.whenSubscribed(() -> find(caller, text, callers.executor()));
+        boolean byAnnotation = caller.annotations.isIntercepting();
+        return caller.whenSubscribed(() -> find(caller, byAnnotation, key, text, callers.executor()));
     }
 
     @Override
@@ -74,64 +92,136 @@ final class KlatchCache implements Cache {
     @Override
     @SuppressWarnings("unchecked")
     public <T> T get(Object key, Callable<T> loader) {
-        Supplier<CompletableFuture<T>> load = () -> {
-            try {
-                return completedFuture(loader.call());
-            } catch (Exception e) {
-                throw new ValueRetrievalException(key, loader, e);
-            }
-        };
-        return (T) Blocking.run(executor -> findOrLoad(reader(), Keys.textOf(key), load, executor));
+        Supplier<CompletableFuture<T>> load = () -> completedFuture(load(key, loader));
+        return (T) Blocking.run(executor -> findOrLoad(loader(), key, Keys.textOf(key), load, executor));
+    }
+
+    static <T> T load(Object key, Callable<T> loader) {
+        try {
+            return loader.call();
+        } catch (Exception e) {
+            throw new ValueRetrievalException(key, loader, e);
+        }
     }
 
     @SuppressWarnings("unchecked")
     public <T> CompletableFuture<T> retrieve(Object key, Supplier<CompletableFuture<T>> loader) {
         String text = Keys.textOf(key);
-        Caller caller = reader();
-        return (CompletableFuture<T>) caller.whenSubscribed(() -> findOrLoad(caller, text, loader, callers.executor()));
+        Caller caller = loader();
+        return (CompletableFuture<T>)
+                caller.whenSubscribed(() -> findOrLoad(caller, key, text, loader, callers.executor()));
     }
 
     /** The future has null after a miss. */
-    private CompletableFuture<ValueWrapper> find(Caller caller, String text, Executor executor) {
-        return peek(caller, callers.transactionOf(caller), text, executor).thenApply(found -> {
+    private CompletableFuture<ValueWrapper> find(
+            Caller caller, boolean byAnnotation, Object key, String text, Executor executor) {
+        return peek(caller, callers.transactionOf(caller), key, text, executor).thenApply(found -> {
             if (found.isHit()) {
-                caller.takeMiss(shared, text); // a put that follows a hit is a write
+                statistics.hits.increment();
                 return new SimpleValueWrapper(found.value());
             }
-            caller.missed(shared, text, found);
+            statistics.misses.increment();
+            if (byAnnotation) {
+                caller.annotations.missed(shared, text, found);
+            } else {
+                shared.missed(caller.request, text, found);
+            }
             return null;
         });
     }
 
     private CompletableFuture<Object> findOrLoad(
-            Caller caller, String text, Supplier<? extends CompletableFuture<?>> load, Executor executor) {
+            Caller caller,
+            Object key,
+            String text,
+            Supplier<? extends CompletableFuture<?>> loader,
+            Executor executor) {
+        var load = new Load(caller, text, loader);
+        if (caller.loads.contains(shared, text)) {
+            return load.get(); // the outer load of this key caches its result
+        }
         Transaction transaction = callers.transactionOf(caller);
         if (transaction == null || transaction.hasEnded()) {
-            return afterWrites(caller, executor, () -> shared.get(caller.request, text, load, executor));
+            return load.countHit(afterWrites(
+                    caller,
+                    executor,
+                    () -> shared.get(caller.request, text, load, value -> encode(key, value), executor)));
         }
         // The load may read rows that are not committed, so nobody else may get its result yet, or wait for it.
-        return peek(caller, transaction, text, executor).thenCompose(found -> {
+        return load.countHit(peek(caller, transaction, key, text, executor).thenCompose(found -> {
             if (found.isHit()) {
                 return completedFuture(found.value());
             }
             return load.get().thenApply(value -> {
-                transaction.put(this, text, new Change(codec.encode(value), caller.request, null, found));
+                transaction.add(this, text, Change.loaded(caller.request, encode(key, value), found));
                 return value;
             });
-        });
+        }));
+    }
+
+    /** Runs a load function as its caller, on whichever thread. */
+    private final class Load implements Supplier<CompletableFuture<Object>> {
+        private final Caller caller;
+        private final String key;
+        private final Supplier<? extends CompletableFuture<?>> loader;
+        private volatile boolean hasRun;
+
+        Load(Caller caller, String key, Supplier<? extends CompletableFuture<?>> loader) {
+            this.caller = caller;
+            this.key = key;
+            this.loader = loader;
+        }
+
+        @Override
+        public CompletableFuture<Object> get() {
+            hasRun = true;
+            statistics.misses.increment();
+            caller.loads = caller.loads.with(shared, key);
+            Caller previous = callers.swap(caller);
+            try {
+                return loader.get().thenApply(value -> value);
+            } finally {
+                callers.swap(previous);
+            }
+        }
+
+        CompletableFuture<Object> countHit(CompletableFuture<Object> read) {
+            return read.thenApply(value -> {
+                if (!hasRun) {
+                    statistics.hits.increment();
+                }
+                return value;
+            });
+        }
     }
 
     /** Reads a key as a transaction sees it. The transaction may be null. */
-    private CompletableFuture<Lookup> peek(Caller caller, Transaction transaction, String key, Executor executor) {
-        Change change = transaction == null ? null : transaction.find(this, key);
-        if (change == null) {
-            return afterWrites(caller, executor, () -> shared.peek(caller.request, key, executor));
-        }
-        try {
-            return completedFuture(change.bytes == null ? Lookup.MISS : new Lookup(codec.decode(change.bytes)));
-        } catch (IOException e) {
-            return completedFuture(Lookup.MISS); // the serialization filter rejects the value's class
-        }
+    private CompletableFuture<Lookup> peek(
+            Caller caller, Transaction transaction, Object key, String text, Executor executor) {
+        return afterWrites(caller, executor, () -> {
+            Change change = transaction == null ? null : transaction.find(this, text);
+            if (change == null && transaction != null) {
+                Change ofAlias = transaction.find(this, Keys.aliasOf(key));
+                change = ofAlias != null && ofAlias.miss == null ? Change.evicted(caller.request) : null;
+            }
+            return change == null ? shared.peek(caller.request, text, executor) : peek(caller, text, change, executor);
+        });
+    }
+
+    private CompletableFuture<Lookup> peek(Caller caller, String text, Change change, Executor executor) {
+        boolean isReadable = change.since != null && (change.miss == null || !change.miss.isPrivate);
+        CompletableFuture<Lookup> own = isReadable
+                ? shared.peekWithheld(caller.request, text, change.value, change.since, executor)
+                : completedFuture(Lookup.MISS);
+        return own.thenCompose(found -> {
+            if (found.isHit()) {
+                return own;
+            }
+            // The cache may have the old row, which another request has loaded since the transaction's eviction.
+            return change.hidesCache()
+                    ? shared.skip(caller.request, executor)
+                    : shared.peek(caller.request, text, executor);
+        });
     }
 
     private static <T> CompletableFuture<T> afterWrites(
@@ -140,86 +230,144 @@ final class KlatchCache implements Cache {
         return writes.isDone() ? read.get() : writes.thenComposeAsync(ignored -> read.get(), executor);
     }
 
+    private Value encode(Object key, Object value) {
+        Value encoded = encoder.encode(name, key, value);
+        statistics.puts.increment();
+        return encoded;
+    }
+
     @Override
-    public void put(Object key, Object value) {
+    public void put(Object key, Object object) {
         String text = Keys.textOf(key);
-        byte[] bytes = codec.encode(value);
-        // A load may end after its call, as when the subscriber has cancelled.
-        Caller caller = call != null && call.hasMissed(shared, text) ? call : writer();
-        Lookup miss = caller.takeMiss(shared, text);
-        Transaction transaction = callers.transactionOf(caller);
-        if (miss == null) {
-            caller.repeatInLaterTransaction(later -> later.evict(this, text, caller.request));
-        }
-        var change = new Change(bytes, caller.request, caller.beforeChange, miss);
-        if (transaction != null && transaction.put(this, text, change)) {
+        Value value = encode(key, object);
+        Caller annotated = annotatedCall(text);
+        if (annotated == null) {
+            set(writer(), text, value);
             return;
         }
-        if (transaction != null && !transaction.hasCommitted()) {
-            // The method has outlived a rollback, and its value may come from the rows that were rolled back.
-            if (miss == null) {
-                caller.write(() -> shared.invalidate(caller.request, List.of(text)));
-            }
-        } else if (miss != null) {
-            caller.write(() -> shared.putAfterMiss(caller.request, text, bytes, miss));
+        Lookup miss = annotated.annotations.takeMiss(shared, text);
+        if (miss != null) {
+            fill(annotated, text, value, miss);
         } else {
-            caller.write(() -> shared.put(caller.request, text, bytes, caller.beforeChange));
+            cachePut(annotated, text, value);
         }
     }
 
-    @Override
-    public ValueWrapper putIfAbsent(Object key, Object value) {
-        throw noPutIfAbsent(name);
+    /** Reports whether a put of this key would provably be that of {@code @Cacheable}. */
+    boolean isFill(Object key) {
+        Caller annotated = annotatedCall(Keys.textOf(key));
+        return annotated != null && annotated.annotations.beforeChange == null;
     }
 
-    static UnsupportedOperationException noPutIfAbsent(String name) {
-        return new UnsupportedOperationException("putIfAbsent needs an atomic write, which the cache \"" + name
-                + "\" does not have. For locks and counters, use klatch's Redis port. To load a value once, use "
-                + "get(key, loader)");
+    /** Stores a hand-written put. */
+    private void set(Caller caller, String key, Value value) {
+        Request request = caller.request;
+        var stored = new CompletableFuture<Boolean>();
+        note(caller, key, Change.written(request, stored));
+        caller.write(() -> shared.set(request, key, value)
+                .whenComplete((result, error) -> stored.complete(error == null && result)));
+    }
+
+    /** Stores the result of {@code @Cacheable}. */
+    private void fill(Caller caller, String key, Value value, Lookup miss) {
+        Transaction transaction = callers.transactionOf(caller);
+        boolean withheld =
+                transaction != null && transaction.add(this, key, Change.loaded(caller.request, value, miss));
+        // If the method has outlived a rollback, its value may come from the rows that were rolled back.
+        if (!withheld && (transaction == null || transaction.hasCommitted())) {
+            caller.write(() -> shared.fill(caller.request, key, value, miss));
+        }
+    }
+
+    /** Stores the result of {@code @CachePut}. */
+    private void cachePut(Caller caller, String key, Value value) {
+        Request request = caller.request;
+        Transaction transaction = callers.transactionOf(caller);
+        Change change = value.isTooLarge() ? Change.evicted(request) : Change.put(request, value);
+        boolean withheld = transaction != null && transaction.add(this, key, change);
+        if (transaction == null || transaction.hasCommitted() || value.isTooLarge()) {
+            caller.repeatInLaterTransaction(later -> later.add(this, key, Change.evicted(request)));
+            caller.write(() -> shared.put(request, key, value, caller.annotations.beforeChange));
+        } else if (withheld) {
+            caller.write(() -> shared.delete(request, List.of(key))
+                    .thenCompose(ignored -> callers.caches.check(request))
+                    .thenAccept(check -> change.since = transaction.hasEnded() ? null : check));
+        } else {
+            caller.write(() -> shared.delete(request, List.of(key))); // the method has outlived a rollback
+        }
+    }
+
+    /** Tells the caller's transaction about a write that takes effect at once. */
+    private void note(Caller caller, String key, Change change) {
+        Transaction transaction = callers.transactionOf(caller);
+        if (transaction != null) {
+            transaction.add(this, key, change);
+        }
+        caller.repeatInLaterTransaction(later -> later.add(this, key, change));
+    }
+
+    @Override
+    public ValueWrapper putIfAbsent(Object key, Object object) {
+        String text = Keys.textOf(key);
+        Value value = encoder.encode(name, key, object);
+        Caller caller = reader();
+        caller.afterWrites().join();
+        for (int adds = 0; adds < MAX_ADDS; adds++) {
+            if (Blocking.join(shared.add(caller.request, text, value))) {
+                statistics.puts.increment();
+                note(caller, text, Change.written(caller.request, completedFuture(true)));
+                return null;
+            }
+            Lookup found = Blocking.run(executor -> shared.peek(caller.request, text, executor));
+            if (found.isHit()) {
+                return new SimpleValueWrapper(found.value());
+            }
+            if (found.isUnreadable()) {
+                throw unreadable(name, null);
+            }
+            if (found == Lookup.FAILED) {
+                break;
+            }
+        }
+        throw new KlatchException(503, "putIfAbsent cannot read a value of the cache \"" + name + "\"", null);
+    }
+
+    static IllegalStateException unreadable(String name, Exception cause) {
+        return new IllegalStateException(
+                "putIfAbsent has found a value that cannot be deserialized in the cache \"" + name + "\"", cause);
     }
 
     @Override
     public void evict(Object key) {
-        evict(Keys.textOf(key), false);
+        Caller caller = writer();
+        String text = Keys.textOf(key);
+        note(caller, text, Change.evicted(caller.request));
+        caller.write(() -> shared.delete(caller.request, List.of(text)));
     }
 
-    /** Returns false, which in Spring's interface also means that the key's presence is unknown. */
     @Override
     public boolean evictIfPresent(Object key) {
-        evict(Keys.textOf(key), true);
-        return false;
-    }
-
-    private void evict(String key, boolean atOnce) {
-        Caller caller = writer();
-        Transaction transaction = callers.transactionOf(caller);
-        caller.repeatInLaterTransaction(later -> later.evict(this, key, caller.request));
-        boolean deferred = transaction != null && transaction.evict(this, key, caller.request);
-        if (!deferred || atOnce) {
-            caller.write(() -> shared.invalidate(caller.request, List.of(key)));
+        String text = Keys.textOf(key);
+        if (annotatedCall(text) != null) {
+            evict(key); // beforeInvocation needs no result, so an asynchronous method need not block for it
+            return false;
         }
+        Caller caller = reader();
+        caller.afterWrites().join();
+        note(caller, text, Change.evicted(caller.request));
+        return Blocking.join(shared.delete(caller.request, List.of(text)));
     }
 
     @Override
     public void clear() {
-        clear(false);
-    }
-
-    /** Returns false, like {@link #evictIfPresent}. */
-    @Override
-    public boolean invalidate() {
-        clear(true);
-        return false;
-    }
-
-    private void clear(boolean atOnce) {
         Caller caller = writer();
+        Request request = caller.request;
         Transaction transaction = callers.transactionOf(caller);
-        caller.repeatInLaterTransaction(later -> later.clear(this, caller.request));
-        boolean deferred = transaction != null && transaction.clear(this, caller.request);
-        if (!deferred || atOnce) {
-            caller.write(() -> shared.invalidateAll(caller.request));
+        if (transaction != null) {
+            transaction.clear(this, request);
         }
+        caller.repeatInLaterTransaction(later -> later.clear(this, request));
+        caller.write(() -> shared.invalidateAll(request));
     }
 
     /**
@@ -228,10 +376,27 @@ final class KlatchCache implements Cache {
      */
     private Caller reader() {
         Caller current = callers.current();
-        return current != null ? current : new Caller(null, null, false);
+        return current != null ? current : new Caller(null, false);
+    }
+
+    /** Returns a Caller that may note a load in {@link Caller#loads}, since it does nothing else. */
+    private Caller loader() {
+        Caller caller = reader();
+        return caller.annotations.isIntercepting() ? caller : caller.forLoad();
     }
 
     private Caller writer() {
-        return call != null && !call.hasEnded() ? call : reader();
+        Caller current = callers.current();
+        boolean isOwnCall = current != null && current.isInterceptingBlockingCall();
+        return !isOwnCall && call != null && !call.hasEnded() ? call : reader();
+    }
+
+    /** Returns the call for whose annotations Spring is writing a key, or null if the write is hand-written. */
+    private Caller annotatedCall(String key) {
+        Caller current = callers.current();
+        if (current != null && current.isInterceptingBlockingCall()) {
+            return current;
+        }
+        return isForInterceptor && (!call.hasEnded() || call.annotations.isLoading(key)) ? call : null;
     }
 }

@@ -1,25 +1,27 @@
 package klatch.spring.cache;
 
+import java.util.ArrayList;
 import java.util.Collection;
 import java.util.Collections;
+import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
-import klatch.cache.Codec;
+import java.util.function.Consumer;
 import klatch.cache.SharedCache;
-import org.springframework.cache.Cache;
 import org.springframework.cache.CacheManager;
 
 /** Creates each cache at its first use. */
 final class KlatchCacheManager implements CacheManager {
     private final Callers callers;
     private final CacheProperties properties;
-    private final Codec codec;
+    private final Encoder encoder;
     private final Map<String, KlatchCache> caches = new ConcurrentHashMap<>();
+    private final List<Consumer<KlatchCache>> observers = new ArrayList<>();
 
-    KlatchCacheManager(Callers callers, CacheProperties properties, Codec codec) {
+    KlatchCacheManager(Callers callers, CacheProperties properties, Encoder encoder) {
         this.callers = callers;
         this.properties = properties;
-        this.codec = codec;
+        this.encoder = encoder;
         properties.names().forEach(this::getCache);
     }
 
@@ -28,15 +30,32 @@ final class KlatchCacheManager implements CacheManager {
      * so the result remembers the Caller.
      */
     @Override
-    public Cache getCache(String name) {
-        KlatchCache cache = caches.computeIfAbsent(name, this::create);
+    public KlatchCache getCache(String name) {
+        KlatchCache cache = caches.get(name);
+        if (cache == null) {
+            cache = create(name);
+        }
         Caller caller = callers.current();
-        return caller == null || caller == caller.web ? cache : cache.forCall(caller);
+        return caller == null || caller == caller.web ? cache : new KlatchCache(cache, caller);
     }
 
-    private KlatchCache create(String name) {
-        SharedCache shared = callers.caches.create(name, properties.ttl(name), properties.maxBytes(name), codec);
-        return new KlatchCache(name, shared, codec, callers, null);
+    private synchronized KlatchCache create(String name) {
+        KlatchCache cache = caches.get(name);
+        if (cache == null) {
+            SharedCache shared = callers.caches.create(name, properties.maxBytes(name), encoder);
+            cache = new KlatchCache(name, shared, encoder, callers);
+            caches.put(name, cache);
+            for (Consumer<KlatchCache> observer : observers) {
+                observer.accept(cache);
+            }
+        }
+        return cache;
+    }
+
+    /** Passes each present and future cache to an observer. */
+    synchronized void observe(Consumer<KlatchCache> observer) {
+        observers.add(observer);
+        caches.values().forEach(observer);
     }
 
     @Override

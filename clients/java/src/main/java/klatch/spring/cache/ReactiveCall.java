@@ -1,7 +1,5 @@
 package klatch.spring.cache;
 
-import java.lang.reflect.AccessibleObject;
-import java.lang.reflect.Method;
 import java.util.Optional;
 import java.util.Queue;
 import java.util.concurrent.CompletableFuture;
@@ -13,6 +11,7 @@ import org.springframework.core.ReactiveAdapter;
 import reactor.core.publisher.Flux;
 import reactor.core.publisher.Mono;
 import reactor.core.publisher.Signal;
+import reactor.util.context.ContextView;
 
 /**
  * One call of a method that has a cache annotation, and returns a publisher such as Mono or Flux.
@@ -42,26 +41,41 @@ final class ReactiveCall {
 
     /** Runs Spring's interceptor, and returns the method's result. */
     Object run(ReactiveAdapter adapter) throws Throwable {
-        Object result = intercept();
+        Object result = intercept(adapter);
         if (result == null) {
             return null;
         }
         Flux<Object> values = Flux.deferContextual(context -> reactiveTransaction()
-                .doOnNext(transaction -> subscribe(context.getOrDefault(Caller.class, caller.web), transaction))
+                .doOnNext(transaction -> subscribe(context, transaction))
                 .thenMany(adapter.toPublisher(result))
                 .materialize()
                 .concatMap(this::afterWrites)
                 .dematerialize()
                 .doOnCancel(caller::end));
+        return convert(adapter, values);
+    }
+
+    private static Object convert(ReactiveAdapter adapter, Flux<Object> values) {
         return adapter.fromPublisher(adapter.isMultiValue() ? values : values.singleOrEmpty());
     }
 
-    private Object intercept() throws Throwable {
+    /** Tells the calls inside a load's publisher, which may come on any thread, which keys are being loaded. */
+    private Object withLoads(ReactiveAdapter adapter, Object result) {
+        Loads loads = caller.loads;
+        if (result == null || loads == Loads.NONE) {
+            return result;
+        }
+        return convert(
+                adapter,
+                Flux.from(adapter.toPublisher(result)).contextWrite(context -> context.put(Loads.class, loads)));
+    }
+
+    private Object intercept(ReactiveAdapter adapter) throws Throwable {
         caller.transaction = transactionAtCall;
         caller.subscription = subscribed;
         caller.earlyWrites = earlyWrites;
         try {
-            return advice.proceed(new Body(), caller);
+            return advice.proceed(invocation, caller, result -> withLoads(adapter, result));
         } finally {
             caller.earlyWrites = null;
             caller.end(); // there may never be a subscriber
@@ -73,11 +87,12 @@ final class ReactiveCall {
         return current.map(Optional::of).defaultIfEmpty(Optional.empty());
     }
 
-    /** Binds the call to a subscriber's web request, which may be null, and to its transaction. */
-    private void subscribe(Caller web, Optional<Transaction> reactive) {
+    /** Binds the call to a subscriber's web request and loads, and to its transaction. */
+    private void subscribe(ContextView context, Optional<Transaction> reactive) {
         Optional<Transaction> transaction = reactive.or(() -> Optional.ofNullable(callers.threadTransaction()));
         Request atCall = caller.request;
-        caller.resume(web, transaction.orElse(transactionAtCall));
+        caller.resume(context.getOrDefault(Caller.class, caller.web), transaction.orElse(transactionAtCall));
+        caller.loads = context.getOrDefault(Loads.class, caller.loads);
         if (!subscribed.isDone()) {
             caller.request.continueFrom(atCall); // the method may have read a cache when it was called
         }
@@ -91,34 +106,5 @@ final class ReactiveCall {
             return Mono.just(signal);
         }
         return Mono.fromFuture(advice.finish(caller).copy()).thenReturn(signal);
-    }
-
-    /** Runs the method itself. Its own reads must not wait for the subscription, because it may block on them. */
-    private final class Body implements MethodInvocation {
-        @Override
-        public Object proceed() throws Throwable {
-            caller.subscription = null;
-            return invocation.proceed();
-        }
-
-        @Override
-        public Method getMethod() {
-            return invocation.getMethod();
-        }
-
-        @Override
-        public Object[] getArguments() {
-            return invocation.getArguments();
-        }
-
-        @Override
-        public Object getThis() {
-            return invocation.getThis();
-        }
-
-        @Override
-        public AccessibleObject getStaticPart() {
-            return invocation.getStaticPart();
-        }
     }
 }

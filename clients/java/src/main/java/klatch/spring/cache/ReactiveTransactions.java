@@ -12,10 +12,13 @@ import reactor.core.publisher.Mono;
 /** Does what {@link ThreadTransactions} does, for a reactive transaction, such as one of R2DBC. */
 final class ReactiveTransactions implements TransactionSynchronization, Ordered {
     private final Callers owner;
+    private final TransactionSynchronizationManager manager;
     private final Transaction transaction = new Transaction();
+    private volatile boolean isCompleting;
 
-    private ReactiveTransactions(Callers owner) {
+    private ReactiveTransactions(Callers owner, TransactionSynchronizationManager manager) {
         this.owner = owner;
+        this.manager = manager;
     }
 
     /** Returns the subscriber's Transaction. It is empty if there is none, or only a read-only one. */
@@ -30,15 +33,36 @@ final class ReactiveTransactions implements TransactionSynchronization, Ordered 
 
     private static Transaction of(TransactionSynchronizationManager manager, Callers owner) {
         synchronized (owner) { // a transaction's calls may run in parallel, and its manager is not thread-safe
-            for (TransactionSynchronization other : manager.getSynchronizations()) {
-                if (other instanceof ReactiveTransactions && ((ReactiveTransactions) other).owner == owner) {
-                    return ((ReactiveTransactions) other).transaction;
-                }
+            var current = (ReactiveTransactions) manager.getResource(owner);
+            if (current == null) {
+                current = new ReactiveTransactions(owner, manager);
+                manager.registerSynchronization(current);
+                current.bind();
             }
-            var created = new ReactiveTransactions(owner);
-            manager.registerSynchronization(created);
-            return created.transaction;
+            return current.transaction;
         }
+    }
+
+    private void bind() {
+        if (!isCompleting) {
+            manager.bindResource(owner, this);
+        }
+    }
+
+    private void unbind() {
+        if (manager.getResource(owner) == this) {
+            manager.unbindResource(owner);
+        }
+    }
+
+    @Override
+    public Mono<Void> suspend() {
+        return Mono.fromRunnable(this::unbind);
+    }
+
+    @Override
+    public Mono<Void> resume() {
+        return Mono.fromRunnable(this::bind);
     }
 
     @Override
@@ -50,29 +74,31 @@ final class ReactiveTransactions implements TransactionSynchronization, Ordered 
     @Override
     public Mono<Void> beforeCompletion() {
         return TransactionContextManager.currentContext()
-                .doOnNext(context ->
-                        new TransactionSynchronizationManager(context).registerSynchronization(new Reporter(context)))
+                .doOnNext(context -> {
+                    isCompleting = true;
+                    unbind();
+                    manager.registerSynchronization(new Reporter(context));
+                })
                 .then();
     }
 
     @Override
     public Mono<Void> afterCommit() {
-        return flush();
+        return end(true);
     }
 
     @Override
     public Mono<Void> afterCompletion(int status) {
-        transaction.end(status == STATUS_COMMITTED);
-        return flush().then(Mono.fromRunnable(this::reportFailures));
+        return suspend().then(end(status == STATUS_COMMITTED)).then(Mono.fromRunnable(this::reportFailures));
     }
 
     private void reportFailures() {
         transaction.reportFailures(owner.errorHandler());
     }
 
-    private Mono<Void> flush() {
-        return Mono.defer(
-                () -> Mono.fromFuture(transaction.flush().whenCompleteAsync((value, error) -> {}, owner.executor())));
+    private Mono<Void> end(boolean commits) {
+        return Mono.defer(() ->
+                Mono.fromFuture(transaction.end(commits).whenCompleteAsync((value, error) -> {}, owner.executor())));
     }
 
     /** Passes a failed invalidation to the subscriber of the commit. */

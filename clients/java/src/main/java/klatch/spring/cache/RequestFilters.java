@@ -6,6 +6,7 @@ import jakarta.servlet.ServletException;
 import jakarta.servlet.ServletRequest;
 import jakarta.servlet.ServletResponse;
 import java.io.IOException;
+import klatch.session.WebRequest;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnWebApplication;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnWebApplication.Type;
 import org.springframework.core.Ordered;
@@ -32,6 +33,7 @@ final class RequestFilters {
         public void doFilter(ServletRequest request, ServletResponse response, FilterChain chain)
                 throws IOException, ServletException {
             var caller = new Caller();
+            request.setAttribute(WebRequest.CACHE_HOOK, (Runnable) caller.request::checkAgain);
             Caller previous = callers.swap(caller);
             try {
                 chain.doFilter(request, response);
@@ -51,6 +53,7 @@ final class RequestFilters {
                 return chain.filter(exchange); // a WebSocket's messages are not one request, so each read checks
             }
             var caller = new Caller();
+            exchange.getAttributes().put(WebRequest.CACHE_HOOK, (Runnable) caller.request::checkAgain);
             return chain.filter(exchange)
                     .doFinally(signal -> caller.end())
                     .contextWrite(context -> context.put(Caller.class, caller));

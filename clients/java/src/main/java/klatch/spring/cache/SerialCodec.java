@@ -6,12 +6,11 @@ import java.io.IOException;
 import java.io.ObjectOutputStream;
 import java.util.List;
 import java.util.Objects;
-import klatch.cache.Codec;
 import klatch.common.Deserializer;
 import org.springframework.core.ConfigurableObjectInputStream;
 
 /** Uses Java's serialization, as Spring's cache on Redis does by default, with the same filter as the sessions. */
-final class SerialCodec implements Codec {
+final class SerialCodec {
     private static final String NAME = "value";
 
     private final Deserializer deserializer;
@@ -23,8 +22,7 @@ final class SerialCodec implements Codec {
         this.loader = loader;
     }
 
-    @Override
-    public byte[] encode(Object value) {
+    byte[] encode(Object value) {
         var bytes = new ByteArrayOutputStream();
         try (var out = new ObjectOutputStream(bytes)) {
             out.writeObject(value);
@@ -35,8 +33,7 @@ final class SerialCodec implements Codec {
         return bytes.toByteArray();
     }
 
-    @Override
-    public Object decode(byte[] bytes) throws IOException {
+    Object decode(byte[] bytes) throws IOException {
         try {
             var in = new ConfigurableObjectInputStream(new ByteArrayInputStream(bytes), loader);
             return deserializer.read(in, List.of(NAME)).get(NAME);

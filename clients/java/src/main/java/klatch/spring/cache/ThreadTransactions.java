@@ -9,6 +9,7 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
 final class ThreadTransactions implements TransactionSynchronization {
     private final Callers owner;
     private final Transaction transaction = new Transaction();
+    private boolean isCompleting;
 
     private ThreadTransactions(Callers owner) {
         this.owner = owner;
@@ -21,15 +22,28 @@ final class ThreadTransactions implements TransactionSynchronization {
                 || TransactionSynchronizationManager.isCurrentTransactionReadOnly()) {
             return null;
         }
-        // Spring suspends synchronizations together with their transaction, so an inner transaction gets its own.
-        for (TransactionSynchronization other : TransactionSynchronizationManager.getSynchronizations()) {
-            if (other instanceof ThreadTransactions && ((ThreadTransactions) other).owner == owner) {
-                return ((ThreadTransactions) other).transaction;
-            }
+        var current = (ThreadTransactions) TransactionSynchronizationManager.getResource(owner);
+        if (current == null) {
+            current = new ThreadTransactions(owner);
+            TransactionSynchronizationManager.registerSynchronization(current);
+            current.resume();
         }
-        var created = new ThreadTransactions(owner);
-        TransactionSynchronizationManager.registerSynchronization(created);
-        return created.transaction;
+        return current.transaction;
+    }
+
+    /** Lets an inner transaction, as of REQUIRES_NEW, have its own changes. */
+    @Override
+    public void suspend() {
+        if (TransactionSynchronizationManager.getResource(owner) == this) {
+            TransactionSynchronizationManager.unbindResource(owner);
+        }
+    }
+
+    @Override
+    public void resume() {
+        if (!isCompleting) {
+            TransactionSynchronizationManager.bindResource(owner, this);
+        }
     }
 
     /** Comes first, so that a listener that announces the commit finds the old values gone. */
@@ -49,6 +63,8 @@ final class ThreadTransactions implements TransactionSynchronization {
      */
     @Override
     public void beforeCompletion() {
+        isCompleting = true;
+        suspend(); // JTA may call the later callbacks on another thread
         TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
             @Override
             public void afterCommit() {
@@ -59,13 +75,13 @@ final class ThreadTransactions implements TransactionSynchronization {
 
     @Override
     public void afterCommit() {
-        Blocking.join(transaction.flush());
+        Blocking.join(transaction.end(true));
     }
 
     @Override
     public void afterCompletion(int status) {
-        transaction.end(status == STATUS_COMMITTED);
-        Blocking.join(transaction.flush());
+        suspend(); // if the first use of a cache came in another callback, beforeCompletion has not run
+        Blocking.join(transaction.end(status == STATUS_COMMITTED));
         transaction.reportFailures(owner.errorHandler());
     }
 }

@@ -8,178 +8,219 @@ import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
+import java.util.stream.Collectors;
 import klatch.cache.Check;
 import klatch.cache.Lookup;
 import klatch.cache.Request;
 import klatch.cache.SharedCache;
+import klatch.cache.Value;
 import org.springframework.cache.interceptor.CacheErrorHandler;
 
 /**
- * The evictions and puts of one database transaction. They take effect for others when it ends. If an eviction acted at
- * once, another request could read the old row before the commit, and cache it again. It is thread-safe.
+ * What one database transaction has to do to the caches when it ends. It repeats its evictions, because another request
+ * may have cached the old row again before the commit. And it withholds the results of its annotated methods until the
+ * commit, because they may come from rows that are rolled back. It is thread-safe.
  */
 final class Transaction {
-    /** Each put needs a call. Beyond this many in a cache, a put only evicts, which needs one call for all. */
+    /** Each value needs a call at the commit. Beyond this many in a cache, a put only evicts. */
     private static final int MAX_VALUES = 100;
-    /** The limit for the values of one cache together. */
+    /** The limit for the withheld values of one cache together. */
     private static final long MAX_BYTES = 16 << 20;
-    /** Beyond this many evictions in a cache, the transaction clears that cache. */
-    private static final int MAX_EVICTED = 16_384;
 
-    /** What a transaction has done to a key. */
+    /** The last thing that a transaction has done to a key. */
     static final class Change {
-        static final Change EVICTED = new Change(null, null, null, null);
-
-        /** The new value, or null after an eviction. */
-        final byte[] bytes;
+        /** The withheld value of a load or a {@code @CachePut}, or null. */
+        final Value value;
+        /** The miss that the value was loaded for, or null. */
+        final Lookup miss;
+        /** Whether a hand-written put has stored its value. It never fails, and is null for other changes. */
+        final CompletableFuture<Boolean> stored;
+        /** The check after which an invalidation makes the withheld value outdated. It is null until it is known. */
+        volatile Check since;
 
         private final Request request;
-        /** See {@link Caller#beforeChange}. */
-        private final Check beforeChange;
-        /** The miss that the value was loaded for, or null if the put is a write. */
-        private final Lookup miss;
 
-        Change(byte[] bytes, Request request, Check beforeChange, Lookup miss) {
-            this.bytes = bytes;
+        private Change(Request request, Value value, Lookup miss, CompletableFuture<Boolean> stored) {
             this.request = request;
-            this.beforeChange = beforeChange;
+            this.value = value;
             this.miss = miss;
+            this.stored = stored;
+        }
+
+        static Change evicted(Request request) {
+            return new Change(request, null, null, null);
+        }
+
+        static Change loaded(Request request, Value value, Lookup miss) {
+            var change = new Change(request, value, miss, null);
+            change.since = request.firstCheck();
+            return change;
+        }
+
+        static Change put(Request request, Value value) {
+            return new Change(request, value, null, null);
+        }
+
+        static Change written(Request request, CompletableFuture<Boolean> stored) {
+            return new Change(request, null, null, stored);
+        }
+
+        /** Reports whether the cache may have a value that is older than this change. */
+        boolean hidesCache() {
+            return miss == null && (stored == null || !stored.getNow(true));
         }
     }
 
-    /** What a transaction has done to one cache. No key is both in "values" and in "evicted". */
+    /** What a transaction has done to one cache. */
     private static final class Changes {
         final KlatchCache cache;
-        final Map<String, Change> values = new HashMap<>();
+        final Map<String, Change> byKey = new HashMap<>();
+        /** The keys that were evicted, also if a hand-written put has followed. */
         final Set<String> evicted = new HashSet<>();
-        boolean cleared;
+        /** The eviction of all keys, or null. */
+        Change cleared;
+        /** The request of the latest change. */
+        Request request;
+
+        private int values;
+        private long bytes;
+        /** The number of each key's change. A savepoint's rollback thus need not visit the changes. */
+        private final Map<String, Long> serials = new HashMap<>();
+
+        private long serial;
+        /** The changes up to this number have been rolled back. */
+        private long rolledBack;
 
         Changes(KlatchCache cache) {
             this.cache = cache;
         }
 
         Change find(String key) {
-            return values.getOrDefault(key, cleared || evicted.contains(key) ? Change.EVICTED : null);
+            Change change = byKey.get(key);
+            if (change == null || isCurrent(key)) {
+                return change == null ? cleared : change;
+            }
+            return change.miss == null ? Change.evicted(change.request) : null;
         }
 
-        void put(String key, Change change) {
-            if (change.miss != null && find(key) != null) {
+        private boolean isCurrent(String key) {
+            return serials.get(key) > rolledBack;
+        }
+
+        void add(String key, Change change) {
+            Change earlier = find(key);
+            if (change.miss != null && earlier != null && earlier.miss == null) {
                 return; // a load must not cancel an eviction
             }
-            values.remove(key);
-            long bytes = values.values().stream()
-                    .mapToLong(other -> other.bytes.length)
-                    .sum();
-            if (values.size() < MAX_VALUES && bytes + change.bytes.length <= MAX_BYTES) {
-                values.put(key, change);
-                evicted.remove(key);
-            } else if (change.miss == null) {
-                evict(key);
-            }
-        }
-
-        void evict(String key) {
-            values.remove(key);
-            if (!cleared) {
+            if (change.miss == null && change.stored == null) {
                 evicted.add(key);
             }
-            if (evicted.size() > MAX_EVICTED) {
-                clear();
+            count(byKey.remove(key), -1);
+            boolean fits =
+                    change.value == null || (values < MAX_VALUES && bytes + change.value.bytes.length <= MAX_BYTES);
+            if (fits || change.miss == null) {
+                Change kept = fits ? change : Change.evicted(change.request);
+                byKey.put(key, kept);
+                serials.put(key, ++serial);
+                count(kept, 1);
+            }
+            request = change.request;
+        }
+
+        private void count(Change change, int sign) {
+            if (change != null && change.value != null) {
+                values += sign;
+                bytes += (long) sign * change.value.bytes.length;
             }
         }
 
-        void clear() {
-            values.clear();
-            evicted.clear();
-            cleared = true;
+        /** Forgets the values so far, which may come from rows that were rolled back. */
+        void rollBack() {
+            rolledBack = serial;
         }
 
-        /** Returns the keys that were evicted or put, and not only loaded. */
-        List<String> written() {
-            var keys = new ArrayList<>(evicted);
-            values.forEach((key, change) -> {
-                if (change.miss == null) {
-                    keys.add(key);
+        CompletableFuture<Void> send() {
+            if (cleared != null) {
+                return cache.shared.invalidateAll(cleared.request);
+            }
+            // An asynchronous method's put may still be on its way.
+            var writes = new ArrayList<CompletableFuture<?>>();
+            byKey.values().stream()
+                    .filter(change -> change.stored != null)
+                    .forEach(change -> writes.add(change.stored));
+            return allOf(writes).thenCompose(ignored -> sendKeys());
+        }
+
+        private CompletableFuture<Void> sendKeys() {
+            SharedCache shared = cache.shared;
+            var calls = new ArrayList<CompletableFuture<?>>();
+            var undone = new ArrayList<String>();
+            var dropped = new ArrayList<String>();
+            var repeated = new ArrayList<String>();
+            byKey.forEach((key, change) -> {
+                boolean committed = isCurrent(key);
+                if (change.miss != null) {
+                    if (committed) {
+                        calls.add(shared.fill(change.request, key, change.value, change.miss));
+                    }
+                } else if (change.stored != null && change.stored.join()) {
+                    if (!committed) {
+                        undone.add(key);
+                    }
+                } else if (!evicted.contains(key)) {
+                    dropped.add(key); // it may be a put after a miss in an outage, which must not fail the commit
+                } else if (committed && change.since != null) {
+                    calls.add(shared.put(change.request, key, change.value, change.since));
+                } else {
+                    repeated.add(key); // also after a rollback, because a commit that has failed may have taken effect
                 }
             });
-            return keys;
-        }
-
-        CompletableFuture<Void> send(Request evictor) {
-            if (!cleared) {
-                return sendKeys(evictor);
-            }
-            // If clearing fails, it is retried, and covers the other keys too.
-            return cache.shared.invalidateAll(evictor).thenCompose(ignored -> sendKeys(evictor));
-        }
-
-        private CompletableFuture<Void> sendKeys(Request evictor) {
-            var calls = new ArrayList<CompletableFuture<Void>>();
-            values.forEach((key, change) -> calls.add(
-                    change.miss == null
-                            ? cache.shared.put(change.request, key, change.bytes, change.beforeChange)
-                            : cache.shared.putAfterMiss(change.request, key, change.bytes, change.miss)));
-            if (!evicted.isEmpty()) {
-                calls.add(cache.shared.invalidate(evictor, evicted));
-            }
+            calls.add(shared.delete(request, undone));
+            calls.add(shared.deleteLoaded(request, repeated));
+            calls.add(shared.deleteLoadedQuietly(request, dropped));
             return allOf(calls);
         }
 
         void report(RuntimeException error, CacheErrorHandler handler) {
-            if (cleared) {
+            if (cleared != null) {
                 handler.handleCacheClearError(error, cache);
-            } else {
-                written().forEach(key -> handler.handleCacheEvictError(error, cache, key));
+                return;
             }
+            byKey.forEach((key, change) -> {
+                if (change.miss == null) {
+                    handler.handleCacheEvictError(error, cache, key);
+                }
+            });
         }
     }
 
     private final Map<SharedCache, Changes> changes = new HashMap<>();
     /** The changes that could not be sent, and whose error has not been reported yet. */
     private final Map<Changes, RuntimeException> failures = new HashMap<>();
-    /** The request that has evicted last. */
-    private Request evictor = new Request();
 
     private boolean ended;
     private boolean committed;
 
-    /** Returns what the transaction has done to a key, or null if nothing. */
+    /** Returns what the transaction has done to a key, or null if nothing. The key may be null. */
     synchronized Change find(KlatchCache cache, String key) {
-        return changesOf(cache).find(key);
+        Changes ofCache = changes.get(cache.shared);
+        return ofCache == null || key == null ? null : ofCache.find(key);
     }
 
     /** Returns false, and does nothing, if the transaction has ended. An asynchronous method may outlive it. */
-    synchronized boolean put(KlatchCache cache, String key, Change change) {
+    synchronized boolean add(KlatchCache cache, String key, Change change) {
         if (!ended) {
-            changesOf(cache).put(key, change);
+            changes.computeIfAbsent(cache.shared, ignored -> new Changes(cache)).add(key, change);
         }
         return !ended;
     }
 
-    /** Returns false like {@link #put}. */
-    synchronized boolean evict(KlatchCache cache, String key, Request request) {
+    /** Notes the eviction of all keys, unless the transaction has ended. */
+    synchronized void clear(KlatchCache cache, Request request) {
         if (!ended) {
-            changesOf(cache).evict(key);
-            evictor = request;
-        }
-        return !ended;
-    }
-
-    /** Returns false like {@link #put}. */
-    synchronized boolean clear(KlatchCache cache, Request request) {
-        if (!ended) {
-            changesOf(cache).clear();
-            evictor = request;
-        }
-        return !ended;
-    }
-
-    /** Accepts no more changes. A last {@link #flush} must follow. */
-    synchronized void end(boolean committed) {
-        ended = true;
-        this.committed = committed;
-        if (!committed) {
-            discardValues();
+            var ofCache = new Changes(cache);
+            ofCache.cleared = Change.evicted(request);
+            changes.put(cache.shared, ofCache);
         }
     }
 
@@ -191,29 +232,29 @@ final class Transaction {
         return committed;
     }
 
-    private Changes changesOf(KlatchCache cache) {
-        return changes.computeIfAbsent(cache.shared, ignored -> new Changes(cache));
+    /** Treats the changes so far as rolled back. */
+    synchronized void discardValues() {
+        changes.values().forEach(Changes::rollBack);
     }
 
     /**
-     * Forgets the values, which may come from rows that were rolled back. A put still invalidates its key, because a
-     * commit that has failed may have taken effect.
+     * Sends the changes, and accepts no more. Another call does nothing. The future never fails: {@link #reportFailures}
+     * has the errors.
      */
-    synchronized void discardValues() {
-        for (Changes ofCache : changes.values()) {
-            ofCache.written().forEach(ofCache::evict);
-            ofCache.values.clear();
+    CompletableFuture<Void> end(boolean commits) {
+        List<Changes> unsent;
+        synchronized (this) {
+            if (!ended && !commits) {
+                discardValues();
+            }
+            committed |= commits;
+            ended = true;
+            unsent = new ArrayList<>(changes.values());
+            changes.clear();
         }
-    }
-
-    /** Sends the changes so far, and forgets them. The future never fails: {@link #reportFailures} has the errors. */
-    synchronized CompletableFuture<Void> flush() {
-        var calls = new ArrayList<CompletableFuture<Void>>();
-        for (Changes ofCache : changes.values()) {
-            calls.add(ofCache.send(evictor).exceptionally(error -> addFailure(ofCache, error)));
-        }
-        changes.clear();
-        return allOf(calls);
+        return allOf(unsent.stream()
+                .map(ofCache -> ofCache.send().exceptionally(error -> addFailure(ofCache, error)))
+                .collect(Collectors.toList()));
     }
 
     private synchronized Void addFailure(Changes ofCache, Throwable error) {
@@ -223,7 +264,7 @@ final class Transaction {
         return null;
     }
 
-    /** Passes the errors of {@link #flush} to the handler, and forgets them. Spring's default handler throws them. */
+    /** Passes the errors of {@link #end} to the handler, and forgets them. Spring's default handler throws them. */
     void reportFailures(CacheErrorHandler handler) {
         Map<Changes, RuntimeException> unreported;
         synchronized (this) {
@@ -233,7 +274,7 @@ final class Transaction {
         unreported.forEach((ofCache, error) -> ofCache.report(error, handler));
     }
 
-    private static CompletableFuture<Void> allOf(List<CompletableFuture<Void>> calls) {
+    private static CompletableFuture<Void> allOf(List<? extends CompletableFuture<?>> calls) {
         return CompletableFuture.allOf(calls.toArray(CompletableFuture[]::new));
     }
 }

@@ -243,6 +243,11 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
     }
 
     @Override
+    protected Object attribute(String name) {
+        return exchange.getAttribute(name);
+    }
+
+    @Override
     public String path() {
         return exchange.getRequest().getPath().pathWithinApplication().value();
     }

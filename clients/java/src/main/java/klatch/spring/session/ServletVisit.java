@@ -292,6 +292,11 @@ final class ServletVisit extends Visit
     }
 
     @Override
+    protected Object attribute(String name) {
+        return request.getAttribute(name);
+    }
+
+    @Override
     public String path() {
         return path;
     }

@@ -1,0 +1,19 @@
+package klatch.cache;
+
+/** What a key's owner has responded to a get. */
+final class Fetched {
+    static final Fetched FAILED = new Fetched(null, false, true);
+
+    /** The value, or null if the caller has to load it or to wait. */
+    final Entry entry;
+    /** Whether another process is loading the value. */
+    final boolean isPending;
+    /** Whether the process must keep neither this value, nor one that it loads. */
+    final boolean isPrivate;
+
+    Fetched(Entry entry, boolean isPending, boolean isPrivate) {
+        this.entry = entry;
+        this.isPending = isPending;
+        this.isPrivate = isPrivate;
+    }
+}
