@@ -139,10 +139,14 @@ class Table:
         self.application.invalidations.retry(scopes, self.scopes.all)
 
     def drop(self, request: Request, names: Iterable[Name]) -> None:
-        """Remove this process's entries of keys that a request has written."""
+        """Remove this process's entries of keys that a request has written, and let no later read join an older load.
+
+        The write of a private value changes no epoch, so nothing else would tell that those are outdated.
+        """
         with self._lock:
             for name in names:
                 self._entries.pop(name, None)
+                self._flights.pop(name, None)
                 request.unkept.get(self, {}).pop(name, None)
 
     def entry_of(self, name: Name) -> Entry | None:

@@ -9,10 +9,11 @@ from unittest import mock
 from django.http import HttpResponse
 from django.test import SimpleTestCase
 
-from klatch.cache import caller
+from klatch.cache import caller, flight
 from klatch.django import KlatchError
 
 from .. import start_node
+from ..django_sites import DjangoASGISite
 from .processes import SlowLoad, give, never, spawn, until
 from .test_backend import Processes, in_request, request
 
@@ -185,6 +186,18 @@ class WriteTests(Processes, SimpleTestCase):
         held.finish.set()
         self.assertEqual((first.result(), second.result()), (1, 2))
 
+    def test_request_does_not_join_a_load_from_before_its_own_write(self):
+        slow = SlowLoad("loaded")
+        self.addCleanup(slow.finish.set)
+        self.a.set("k", "private")
+        self.a.delete("k")
+        with mock.patch.object(flight, "FIRST_TERM", 60), request():
+            self.a.get("another")
+            in_request(self.a.get_or_set, "k", slow)
+            slow.begun.wait()
+            self.a.set("k", "written")
+            self.assertEqual(self.a.get_or_set("k", never), "written")
+
     def test_failed_add_or_incr_is_reported_and_invalidates_nothing(self):
         self.b.set_many({"lock": "theirs", "count": 1})
         self.tap.fail("put")
@@ -256,3 +269,19 @@ class SessionTests(Processes, SimpleTestCase):
             self.client.get("/start")
             self.assertEqual(self.client.get("/lock").content, b"spent")
             self.assertEqual(self.client.post("/turn").content, b"spent")
+
+    def test_async_request_checks_again_when_it_gets_its_sessions_lock(self):
+        async def spend(request):
+            await request.session.aset("user", "ann")
+            if not request.COOKIES:
+                return HttpResponse()
+            await self.a.aget_or_set("k", give("credit"))
+            spawn(self.b.set, "k", "spent").result()
+            self.assertEqual(await self.a.aget("k"), "credit")
+            async with request.session.lock():
+                return HttpResponse(await self.a.aget("k"))
+
+        self.route(spend)
+        with self.settings(MIDDLEWARE=["klatch.django.SessionMiddleware"]):
+            cookie = DjangoASGISite().send("GET", "/", {}).headers["Set-Cookie"].partition(";")[0]
+            self.assertEqual(DjangoASGISite().send("GET", "/", {"Cookie": cookie}).text, "spent")
