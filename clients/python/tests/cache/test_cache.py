@@ -548,7 +548,7 @@ class CacheTests(Base):
         for message, call in [
             ("application must be", lambda: Caches("", "secret")),
             ("secret_key must not be empty", lambda: Caches("a", "")),
-            ("nodes must be a list", lambda: Caches("a", "secret", nodes=NODE)),
+            ("nodes must be a list", lambda: Caches("a", "secret", nodes=[])),
             ("already is a cache", lambda: a.caches.create("test")),
             ("control characters", lambda: a.caches.create("a\0b")),
             ("ttl must be", lambda: a.caches.create("a", ttl=0)),
