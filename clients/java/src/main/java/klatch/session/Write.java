@@ -46,6 +46,12 @@ public class Write {
      */
     public List<WebRequest> carried = List.of();
 
+    /**
+     * Whether the write is a login even if {@link #previousUser} is the same user. On Tomcat, the first request of a
+     * double click may have logged the shared session in. The node would refuse an ordinary save of the second.
+     */
+    public boolean logsInGuest;
+
     RemoteSession.Outcome outcome;
     /** Whether the stored session has a listener after the call. */
     boolean hasListener;
@@ -76,7 +82,7 @@ public class Write {
 
     /** Reports whether a user logs in without a change of the session's ID. */
     final boolean keepsSecret() {
-        return !hasNewKey() && !user.equals(previousUser) && !user.isEmpty();
+        return !hasNewKey() && (logsInGuest || !user.equals(previousUser)) && !user.isEmpty();
     }
 
     /** Returns the call. The lock's token is null if the request has no lock. */
@@ -114,7 +120,7 @@ public class Write {
             fields.put("secret", key.secret());
             fields.put("clear", storedKey == null);
         }
-        if (!user.equals(previousUser) || (hasNewKey() && !user.isEmpty())) {
+        if (logsInGuest || !user.equals(previousUser) || (hasNewKey() && !user.isEmpty())) {
             fields.put("user", user);
         } else if (hasNewKey() && (storedKey != null || credentials.rotatesGuest())) {
             // The application has changed the session ID of what looks like a guest. That may be a login whose user

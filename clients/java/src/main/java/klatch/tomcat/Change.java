@@ -39,6 +39,7 @@ final class Change extends Write {
         after = state.newest();
         waits = false; // see StoredSession.saveAfterWaiting
         passive = view.exchange == null;
+        logsInGuest = view.logsInGuest() && !user.isEmpty();
         if (state.hasNewKey()) {
             put(Names.TIMEOUT, state.attribute(Names.TIMEOUT).encoded);
         }

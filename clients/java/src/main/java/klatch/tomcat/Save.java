@@ -123,7 +123,8 @@ final class Save implements Changes {
         boolean isLockedSave = view.holdsLock() || view.lockState() == LockState.LOST;
         return !isLockedSave
                 && change.key.equals(stored.credentials.requestedKey)
-                && change.user.equals(change.previousUser);
+                && change.user.equals(change.previousUser)
+                && !change.logsInGuest;
     }
 
     private Snapshot snapshot(boolean withContent) {
@@ -173,6 +174,7 @@ final class Save implements Changes {
             } else {
                 view.saved(attributes);
                 view.state.saved(result, attributes, write.written);
+                view.noteUser();
                 session.views.runningIn(view.state).forEach(other -> other.history.afterSharedSave(result));
                 view.history.afterOwnSave(reply.savedVersion(), write.written);
             }

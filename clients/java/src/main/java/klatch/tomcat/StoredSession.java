@@ -132,6 +132,7 @@ final class StoredSession {
     void join() {
         synchronized (session.lock) {
             view.advanceTo(Stage.IN_USE);
+            view.noteUser();
             view.adoptBackgroundChanges();
         }
     }

@@ -110,6 +110,9 @@ final class View {
 
     final History history = new History();
 
+    /** Whether the session had no user when this request loaded or last saved it. */
+    private boolean sawGuest;
+
     private final KlatchSession session;
     private final KlatchManager manager;
     /**
@@ -663,6 +666,15 @@ final class View {
      */
     private boolean mustSaveItself(Attribute attribute) {
         return uses(attribute) && ((holdsLock() && stage != Stage.FINISHING) || setsUser(attribute));
+    }
+
+    void noteUser() {
+        sawGuest = state.user.isEmpty();
+    }
+
+    /** Reports whether the request has assigned the user to what it knows as a guest's session. */
+    boolean logsInGuest() {
+        return sawGuest && assigned.stream().anyMatch(manager.users::isIdentifiedBy);
     }
 
     private boolean setsUser(Attribute attribute) {

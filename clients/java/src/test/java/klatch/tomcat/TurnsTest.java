@@ -386,6 +386,20 @@ class TurnsTest extends ClusterFixture {
     }
 
     @Test
+    void secondLoginInPlaceOnOneServerSucceeds() throws Exception {
+        use(Stack.TOMCAT);
+        relay.breaksWaits = true;
+        String user = UUID.randomUUID().toString();
+        int second = post(one + "/signon", session -> {
+            assertEquals(200, post(one + "/signon", first -> first.set("user", user)));
+            session.set("user", user);
+            session.set("greeting", "hello");
+        });
+        assertEquals(200, second);
+        assertEquals(List.of(user, "hello"), List.of(stored("user"), stored("greeting")));
+    }
+
+    @Test
     void changeThatAPageHasSavedIsProtected() throws Exception {
         use(Stack.TOMCAT);
         relay.breaksWaits = true;
