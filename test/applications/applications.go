@@ -103,8 +103,8 @@ func (a Application) start(t testing.TB, s *Server, env ...string) {
 	s.Process = testcluster.StartWith(t, cmd, testcluster.Options{Name: a.Name + " " + s.Name, Namespace: s.Namespace})
 }
 
-func goCommand(t testing.TB, _ *Server) *exec.Cmd {
-	cmd := exec.Command(testcluster.Binary(t, "applications/go"))
+func goCommand(t testing.TB, s *Server) *exec.Cmd {
+	cmd := exec.Command(s.find(t, "bin/applications/go"))
 	cmd.Dir = t.TempDir()
 	return cmd
 }
