@@ -25,9 +25,8 @@ class RememberingSession(RequestSession):
     def __init__(self, config: Config, codec: Codec, cookie_name: str, app: Flask, request: Request) -> None:
         super().__init__(config, codec, cookie_name, app, request)
         self._settings = CookieSettings(app.config)
-        text = request.cookies.get(self._settings.name)
-        self._has_cookie = text is not None
-        self._cookie = RememberCookie.parse(text or "")
+        self._has_cookie = self._settings.name in request.cookies  # for a missing one, get builds an exception
+        self._cookie = RememberCookie.parse(request.cookies[self._settings.name]) if self._has_cookie else None
         self._owner: str | None = None  # the token's user; empty if the token has ended, and None until that is known
         self._is_cleared = False
         self._is_forgotten = False  # this request has ended the token
