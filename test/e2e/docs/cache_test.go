@@ -92,11 +92,14 @@ await cache.invalidate(7);
 `)
 	p.run("node test.mjs # old new")
 
+	p.next("ts") // clients/node/test/libraries/keyv.test.js runs this, and the block with writeOnly
+
 	p.verifyPythonCaches()
 
 	// SpringCacheTest in clients/java runs these.
 	p.next("properties")
 	p.next("java")
+	p.next("js")
 
 	byTag, all, _ := strings.Cut(p.next("sh"), "\n")
 	p.run(byTag)
