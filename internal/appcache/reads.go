@@ -174,7 +174,7 @@ type outcome uint8
 const (
 	dropped outcome = iota
 	accepted
-	conflicting // the owner has another value; a calling node of release 0.3 then invalidates the key for its put
+	conflicting // the owner has another value, so a caller with a fillCall.Cause invalidates the key
 )
 
 // fill serves fillMethod.

@@ -41,6 +41,7 @@ type (
 		Tenant  string
 		Request FillRequest
 		Hops    int
+		Cause   uint8 // not zero if a node of release 0.3 offers the value of a put
 	}
 	writeCall struct {
 		Tenant      string

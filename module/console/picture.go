@@ -81,7 +81,8 @@ var storeProblems = []health.Kind{
 	health.StoreLost, health.StoreReplaced, health.StoreRestoring, health.NoQuorum, health.StoreWaiting,
 	health.Bootstrapping,
 	health.StoreDown, health.StoreReadOnly, health.StorePartial, health.StandbyMissing, health.StoreRolledBack,
-	health.StoreCorrupt, health.StoreFull, health.StoreUnsafe, health.MemberAway, health.MemberFailed,
+	health.StoreCorrupt, health.CompactionDenied, health.StoreFull, health.StoreUnsafe, health.MemberAway,
+	health.MemberFailed,
 }
 
 // storeOf describes this node's store. problems has the worst one first.

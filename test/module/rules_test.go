@@ -14,7 +14,8 @@ const sessionRules = "internal/sessiondb/rules"
 var pure = []string{
 	"proto", "internal/sessiondb/races", "github.com/tidwall/gjson",
 	"bytes", "cmp", "crypto/sha256", "crypto/subtle", "encoding/base64", "encoding/binary", "encoding/json", "errors",
-	"fmt", "hash/fnv", "maps", "math", "reflect", "slices", "strconv", "strings", "sync/atomic", "time", "unicode/utf8",
+	"fmt", "hash/fnv", "iter", "maps", "math", "reflect", "slices", "strconv", "strings", "sync/atomic", "time",
+	"unicode/utf8",
 }
 
 // impure lists the functions of those packages that read the clock, wait or print.

@@ -12,6 +12,7 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/appcache"
+	"klatch/internal/clock"
 	"klatch/internal/cache"
 	"klatch/internal/http/traffic"
 	"klatch/internal/record"
@@ -96,12 +97,21 @@ func New(opts Options) *Agent {
 func (a *Agent) Run(ctx context.Context) {
 	var searching sync.WaitGroup
 	defer searching.Wait()
-	searching.Go(func() { a.Sessions.Rivals().Run(ctx, a.findWrites) })
+	searching.Go(func() {
+		findAll := func(queries []races.Query) [][]races.Write { return a.findWrites(ctx, queries) }
+		for a.Sessions.Rivals().Resolve(ctx.Done(), findAll) {
+			continue
+		}
+	})
 	a.vitals.Run(ctx)
 }
 
 // findWrites calls [WritesMethod] on all nodes. One that does not respond in time leaves its routes unknown.
 func (a *Agent) findWrites(ctx context.Context, queries []races.Query) (byNode [][]races.Write) {
+	// The first save's node may still be waiting for the store's response.
+	if clock.Sleep(ctx, 200*time.Millisecond) != nil {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	for _, reply := range cluster.CallAll(ctx, a.Cluster, WritesMethod, queries) {

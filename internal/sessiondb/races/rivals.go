@@ -1,14 +1,11 @@
 package races
 
 import (
-	"context"
 	"hash/fnv"
 	"iter"
 	"sync"
-	"time"
 	"unique"
 
-	"klatch/internal/clock"
 	"klatch/proto"
 )
 
@@ -24,8 +21,6 @@ const (
 	maxWritesPerSave = 64
 	// maxQueries limits the conflicts in one search. If there are more, the next ones will name the same routes.
 	maxQueries = 100
-	// searchDelay lets the first save finish: its node may still be waiting for the store's response.
-	searchDelay = 200 * time.Millisecond
 )
 
 // Overlap is the part of a session's history that a request has missed.
@@ -71,7 +66,7 @@ type search struct {
 	queries []Query // the first that has a result counts
 }
 
-// NewRivals returns the Rivals of a log. The caller must call Run.
+// NewRivals returns the Rivals of a log. The caller must keep calling Resolve.
 func NewRivals(log *Log) *Rivals { return &Rivals{log: log, pending: make(chan search, maxQueries)} }
 
 // keyOf identifies an attribute of a session, or the whole session if attribute is empty. It is the same on all nodes.
@@ -144,42 +139,34 @@ func (r *Rivals) Find(queries []Query) []Write {
 	return found
 }
 
-// Run performs the searches until ctx is done. findAll returns the results of Find on all nodes that respond.
-func (r *Rivals) Run(ctx context.Context, findAll func(context.Context, []Query) [][]Write) {
-	for {
-		searches := r.nextSearches(ctx)
-		if clock.Sleep(ctx, searchDelay) != nil {
-			return
-		}
-		var queries []Query
-		for _, s := range searches {
-			queries = append(queries, s.queries...)
-		}
-		found := latest(findAll(ctx, queries), len(queries))
-		for _, s := range searches {
-			for _, w := range found[:len(s.queries)] {
-				if w.Version != 0 {
-					r.log.addFirst(s.tenant, s.entry, w.Route)
-					break
-				}
-			}
-			found = found[len(s.queries):]
-		}
-	}
-}
-
-// nextSearches waits for a search, and returns all that are pending. It returns nil if ctx is done.
-func (r *Rivals) nextSearches(ctx context.Context) (searches []search) {
+// Resolve waits for a search, and then performs all that are pending. findAll returns the results of Find on all nodes
+// that respond. Resolve returns false if done is closed first.
+func (r *Rivals) Resolve(done <-chan struct{}, findAll func([]Query) [][]Write) bool {
+	var searches []search
 	select {
 	case s := <-r.pending:
 		searches = append(searches, s)
-	case <-ctx.Done():
-		return nil
+	case <-done:
+		return false
 	}
 	for range len(r.pending) {
 		searches = append(searches, <-r.pending)
 	}
-	return searches
+	var queries []Query
+	for _, s := range searches {
+		queries = append(queries, s.queries...)
+	}
+	found := latest(findAll(queries), len(queries))
+	for _, s := range searches {
+		for _, w := range found[:len(s.queries)] {
+			if w.Version != 0 {
+				r.log.addFirst(s.tenant, s.entry, w.Route)
+				break
+			}
+		}
+		found = found[len(s.queries):]
+	}
+	return true
 }
 
 // latest returns, for each of n queries, the latest write that any node has found.

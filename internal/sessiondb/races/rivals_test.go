@@ -1,7 +1,6 @@
 package races
 
 import (
-	"context"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -9,6 +8,9 @@ import (
 
 	"klatch/proto"
 )
+
+// searchDelay stands for the pause of a node before it asks the others.
+const searchDelay = 200 * time.Millisecond
 
 func TestRivalsFindTheLastWriterOnAnyNode(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -26,7 +28,8 @@ func TestRivalsFindTheLastWriterOnAnyNode(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			log := NewLog()
 			here, peer := NewRivals(log), NewRivals(NewLog())
-			go here.Run(t.Context(), func(_ context.Context, queries []Query) [][]Write {
+			go here.Resolve(t.Context().Done(), func(queries []Query) [][]Write {
+				time.Sleep(searchDelay)
 				return [][]Write{here.Find(queries), nil, peer.Find(queries)} // one node does not respond
 			})
 			e := Entry{Attribute: c.attribute, Route: Route{Path: "/checkout/7"}, Counts: c.counts, Last: noon}
