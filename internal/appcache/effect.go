@@ -55,6 +55,7 @@ func effectOf(req *PutRequest, item Fill, given *value, e *entry, now time.Time)
 		return effect{status: Overflow}
 	}
 	next.integer = new(change.sum)
+	next.loaded = false // the rollback of its load must not erase the counts of other requests
 	return change
 }
 

@@ -205,8 +205,13 @@ func (s *Service) servePull(ctx context.Context, c pullCall) (page, error) {
 		return page{}, err
 	}
 	t := s.moves.transferTo(c.To)
-	if t == nil || t.pull != c.Pull {
+	isFirst := t == nil || t.pull != c.Pull
+	if isFirst {
 		t = &transfer{owners: c.Owners, pull: c.Pull, began: time.Now()}
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if isFirst {
 		if !c.FromLeaver { // the other node may not count this one yet
 			t.owners = append(t.owners, s.opts.Self.Node)
 		}
@@ -214,8 +219,6 @@ func (s *Service) servePull(ctx context.Context, c pullCall) (page, error) {
 		s.moves.begin(c.To, t)
 		t.keys = s.owner.keysToMove(func(key string) bool { return cluster.Owner(t.owners, key) == c.To.Node })
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
 	if c.Page == t.sent {
 		t.last.Entries, t.keys = s.owner.release(t.keys)
 		t.last.More = len(t.keys) > 0

@@ -242,9 +242,9 @@ func (o *owner) apply(c *writeCall, s step, now time.Time) {
 	*s.reply = written{Status: s.status, Sum: s.sum, Epoch: e.Epoch, Keepable: e.value != nil}
 }
 
-// id returns the hash of the write's ID.
+// id returns the hash of the write's op and ID.
 func (c *writeCall) id() uint64 {
 	hash := fnv.New64a()
-	_, _ = hash.Write([]byte(c.Request.ID)) // never fails
+	_, _ = hash.Write([]byte(string(c.Request.Op) + " " + c.Request.ID)) // never fails
 	return hash.Sum64()
 }

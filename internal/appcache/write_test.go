@@ -31,6 +31,7 @@ func TestWritesActLikeRedis(t *testing.T) {
 			{Incr, fmt.Sprint(math.MaxInt64), "overflow", "1"},
 			{DeleteLoaded, "", "exists", "1"}, {Delete, "", "deleted", "load"}, {Delete, "", "missing", "load"},
 			{afterMiss, "row", "stored", "row"}, {DeleteLoaded, "", "deleted", "load"},
+			{afterMiss, "0", "stored", "0"}, {Incr, "1", "1", "1"}, {DeleteLoaded, "", "exists", "1"},
 			{Put, "row", "stored", "row"}, {DeleteLoaded, "", "deleted", "load"},
 		} {
 			c.begin(i%3).write(step.op, key, step.value, step.status)

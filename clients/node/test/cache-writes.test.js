@@ -8,6 +8,7 @@ const { KlatchStore, MemoryStore } = require("connect-klatch");
 const { KlatchCaches, KlatchError } = require("connect-klatch/cache");
 const { DOWN, counted, gate, never, startProcess, until } = require("./cache-process.js");
 const { startNode } = require("./site.js");
+const { grants } = require("../lib/client/grants.js");
 
 const LARGEST = "x".repeat((900 << 10) - 2); // its JSON has two quotes
 const SILENT = { info() {}, warn() {} };
@@ -98,6 +99,16 @@ describe("a write", { timeout: 60_000 }, () => {
     assert.equal(await processes[1].cache.get("code"), undefined);
   });
 
+  test("that nobody awaits precedes a later invalidation", async (t) => {
+    const [a, b] = await startTwo(t);
+    for (const invalidate of [() => a.cache.invalidate("k"), () => a.cache.invalidateAll()]) {
+      for (let round = 0; round < 10; round++) {
+        await Promise.all([a.cache.set("k", "old"), invalidate()]);
+        assert.equal(await b.cache.get("k"), undefined);
+      }
+    }
+  });
+
   test("that fails is reported, and removes the old value later", async (t) => {
     const [a, b] = await startTwo(t);
     for (const p of [a, b]) await p.cache.get("k", () => "old");
@@ -155,6 +166,18 @@ describe("a set after a miss", { timeout: 60_000 }, () => {
     });
   }
 
+  test("is stored after a delete by the previous holder of the session's lock", async (t) => {
+    const [a, b] = await startTwo(t);
+    await a.request(async () => {
+      await a.cache.get("other");
+      await b.cache.delete("k");
+      grants.count++;
+      assert.equal(await a.cache.get("k"), undefined);
+      await a.cache.set("k", "new");
+    });
+    assert.equal(await b.cache.get("k"), "new");
+  });
+
   test("is stored after a delete that its request has not awaited", async (t) => {
     const [a, b] = await startTwo(t);
     await b.cache.set("k", "old");
@@ -177,7 +200,7 @@ describe("a set after a miss", { timeout: 60_000 }, () => {
     assert.equal(await b.cache.get("k"), "last");
   });
 
-  for (const failing of ["check", "get", "put"]) {
+  for (const failing of ["check", "put"]) {
     test(`becomes an invalidation, without an error, if the ${failing} fails`, async (t) => {
       const [a, b] = await startTwo(t);
       a.fault = (operation) => operation === failing && DOWN;
@@ -191,15 +214,23 @@ describe("a set after a miss", { timeout: 60_000 }, () => {
     });
   }
 
-  test("returns while its put still hangs", async (t) => {
+  test("is stored if only its get has failed", async (t) => {
+    const [a, b] = await startTwo(t);
+    await b.cache.set("k", "old");
+    a.fault = (operation) => operation === "get" && DOWN;
+    await a.request(() => a.cache.get("k").then(() => a.cache.set("k", "new")));
+    assert.equal(await b.cache.get("k"), "new");
+  });
+
+  test("returns while the node hangs", async (t) => {
     const p = await startProcess(t, node);
     const released = gate();
     t.after(released.open);
-    p.hold = (operation) => operation === "put" && released;
+    p.hold = () => p.calls.put > 0 && released;
     await p.request(() => p.cache.get("k").then(() => p.cache.set("k", "value")));
     assert.equal(p.calls.put, 1);
     released.open();
-    assert.equal(await p.cache.get("k"), "value");
+    await until(async () => (await p.cache.get("k")) === "value");
   });
 });
 

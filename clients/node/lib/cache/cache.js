@@ -12,6 +12,7 @@ const { textOfHit, toItem } = require("./values.js");
 
 const MAX_TTL_MS = 28 * 86_400_000; // the nodes forget invalidations soon after that
 const POLL_MS = 100; // the least time between two gets that find all of their keys pending
+const PEER_WAIT_MS = 4_000; // the longest that a node waits for an unreachable peer
 const ENTRY_BYTES = 300; // the approximate memory of an entry, without its key, value and scopes
 const SCOPE_BYTES = 50;
 
@@ -103,8 +104,10 @@ class Cache {
     const miss = request.misses?.take(scopes, request.firstCheck);
     if (!item) this.#warnOfSize();
     if (miss) {
-      // This set may be the end of a read, which must neither fail nor wait for long.
-      await unlessOverdue(this.#setAfterMiss(id, item, miss).catch(() => {}));
+      // This set may be the end of a read, which must neither fail nor wait in an outage. But a node that still replies
+      // to checks is only waiting for a peer that hangs, and other servers have the old value until it is done.
+      const ended = Promise.allSettled([this.#setAfterMiss(id, item, miss)]);
+      if (!(await unlessOverdue(ended)) && (await this.#checks.probe())) await unlessOverdue(ended, PEER_WAIT_MS);
     } else if (item) {
       await this.#write(id, { op: "set" }, item);
     } else {
@@ -125,20 +128,23 @@ class Cache {
   }
 
   async invalidate(...keys) {
-    await this.#invalidate(keys.flat().map((key) => this.#scopes.ofKey(key)));
+    const scopes = keys.flat().map((key) => this.#scopes.ofKey(key));
+    await this.#invalidate(scopes, this.#writes.inFlight(scopes));
   }
 
   async invalidateTag(...tags) {
-    await this.#invalidate(this.#scopes.ofTags(tags.flat()));
+    await this.#invalidate(this.#scopes.ofTags(tags.flat()), this.#writes.inFlight());
   }
 
   async invalidateAll() {
-    await this.#invalidate([this.#scopes.all]);
+    await this.#invalidate([this.#scopes.all], this.#writes.inFlight());
   }
 
-  async #invalidate(scopes) {
+  /** `writes` are the earlier ones that nobody may have awaited. One that ran later would bring its value back. */
+  async #invalidate(scopes, writes) {
     const request = this.#requests.current();
     try {
+      if (writes.length > 0) await Promise.allSettled(writes);
       await this.#invalidations.invalidate(scopes, this.#scopes.all);
     } finally {
       this.#noteChange(request, scopes);
@@ -166,8 +172,8 @@ class Cache {
 
   /** Without an `item`, the value is too large. */
   async #setAfterMiss(id, item, { since, failed }) {
-    if (!failed && !since.ended) await since.done;
-    if (failed || !since.purges || since.purges !== this.#checks.purges) {
+    if (!since.ended) await since.done;
+    if ((failed && !(await this.#checks.probe())) || !since.purges || since.purges !== this.#checks.purges) {
       this.#invalidations.retryLater([this.#scopes.ofKey(id)], this.#scopes.all);
     } else if (item) {
       await this.#write(id, { op: "put", afterMiss: true, since: since.epoch }, item, since.purges);

@@ -3,7 +3,7 @@
 const { setImmediate: nextTurn } = require("node:timers/promises");
 const { inBackground } = require("../client/context.js");
 const { grants } = require("../client/grants.js");
-const { whenOverdue } = require("./overdue.js");
+const { unlessOverdue, whenOverdue } = require("./overdue.js");
 const { Purges } = require("./purges.js");
 
 // A request may rely on a check for ten times its duration, within these bounds. So a request that polls sees a change
@@ -136,6 +136,13 @@ class Checks {
       this.#refreshes.push({ resolve, reject });
       this.#schedule();
     });
+  }
+
+  /** Reports whether a node replies to a new check in time. In a known outage, it does not wait. */
+  async probe() {
+    if (this.#failing || !this.#client) return false;
+    const results = await unlessOverdue(Promise.allSettled([this.refresh()]));
+    return results?.[0].status === "fulfilled";
   }
 
   /** Returns an object whose `hits` the cache increments, and which a check reports and resets. */

@@ -3,7 +3,7 @@
 const MAX_SCOPES = 32_768; // a request that streams for hours forgets its oldest misses and changes
 
 /**
- * @typedef {{ serial: number, done: Promise<void>, purges?: object, epoch?: number }} Check
+ * @typedef {{ serial: number, grants: number, done: Promise<void>, purges?: object, epoch?: number }} Check
  * @typedef {{ check: Check, failed: boolean }} Miss `check` is the one that has covered the read
  */
 
@@ -49,7 +49,8 @@ class Misses {
     if (!miss) return undefined;
     this.#misses.delete(scopes[1]);
     const changed = scopes.filter((scope) => this.#changes.has(scope));
-    let since = changed.length > 0 ? miss.check : (firstCheck ?? miss.check);
+    // A delete by the previous holder of the session's lock or turn must not drop the set either.
+    let since = changed.length === 0 && firstCheck?.grants === miss.check.grants ? firstCheck : miss.check;
     for (const check of changed.map((scope) => this.#changes.get(scope))) {
       if (check && check.serial > since.serial) since = check;
     }

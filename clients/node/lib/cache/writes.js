@@ -59,6 +59,15 @@ class Writes {
   }
 
   /**
+   * Returns the last write in flight of each key that has one.
+   *
+   * @param {string[]} keys their scopes; by default, all
+   */
+  inFlight(keys = [...this.#latest.keys()]) {
+    return keys.flatMap((key) => this.#latest.get(key) ?? []);
+  }
+
+  /**
    * Waits for the writes of a key that have begun in this process. Reports whether they have succeeded in time.
    *
    * @param {string} key its scope

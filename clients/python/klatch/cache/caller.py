@@ -32,6 +32,7 @@ class Miss(NamedTuple):
     request: Request
     item: Fields  # the owner's response, which may be "private" or "failed"
     expires: float = math.inf
+    after: int = 0  # only deletes after the first check with a higher serial number drop its set
 
 
 class Caller:
@@ -75,8 +76,11 @@ class Caller:
     def add_miss(self, request: Request, name: Name, item: Fields) -> None:
         # A worker's thread runs one job after another, and yesterday's miss has nothing to do with today's set.
         expires = math.inf if self.in_request else time.monotonic() + AFTERMATH
+        # The previous holder of a lock may have deleted the key, and that must not drop the new holder's set.
+        checks = request.checks(self.table.application)
+        after = checks[-1].serial - 1 if checks and request.has_locked else 0
         with self.table.application.lock:
-            self._misses[name] = Miss(request, item, expires)
+            self._misses[name] = Miss(request, item, expires, after)
 
     def has_failed(self, name: Name) -> bool:
         """Report whether an outage has caused the caller's miss of a key."""
@@ -102,7 +106,7 @@ class Caller:
             if miss and miss.item.get("failed") and self.in_request:
                 self.table.retry([item["key"]])  # an outage has caused the miss, so the page must not wait for a call
                 continue
-            since = self._since(miss.request, self.table.scopes_of(name) + value.tags) if miss else None
+            since = self.since(miss.request, name, value.tags, miss.after) if miss else None
             is_too_large = "digest" in item and value.ttl > 0
             if is_too_large and miss:
                 logger.warning("klatch: %s", refusal_of(name, value))
@@ -138,6 +142,17 @@ class Caller:
         scopes = self.table.scopes_of(name) + value.tags
         return Entry(value.data, scopes, check.purges, check.epoch, time.monotonic() + min(value.ttl, MAX_TTL))
 
+    def since(self, request: Request, name: Name, tags: tuple[str, ...], after: int = 0) -> Check:
+        """Return the check after which somebody's delete drops a load or a set of a key.
+
+        That is the request's first with a serial number above after. But the caller's own deletes must not count.
+        """
+        application = self.table.application
+        with application.lock:
+            if self._written:
+                after = max(after, *(self._written.get(scope, 0) for scope in self.table.scopes_of(name) + tags))
+        return request.first_check_after(application, after)
+
     def _send_all(self, request: Request, writes: Sequence[Write]) -> list[Name]:
         """Run sets and deletes, and return the stored keys. If one fails, retry the rest as invalidations too."""
         stored = []
@@ -149,17 +164,6 @@ class Caller:
                 raise
             stored += [name for name, result in results if result["status"] == "stored"]
         return stored
-
-    def _since(self, request: Request, scopes: Sequence[str]) -> Check:
-        """Return the check after which somebody's delete of one of the scopes drops a set.
-
-        That is the request's first, because the value may be built from anything that the request has read. But the
-        caller's own deletes must not count.
-        """
-        application = self.table.application
-        with application.lock:
-            written = max(self._written.get(scope, 0) for scope in scopes)
-        return request.first_check_after(application, written)
 
     def _note_written(self, scopes: Iterable[str]) -> None:
         application = self.table.application

@@ -22,6 +22,7 @@ class Request:
 
     def __init__(self) -> None:
         self.ended = False
+        self.has_locked = False
         # For each Table, what the request has loaded, but is too old for other requests. See Table.keep_for.
         self.unkept: dict[Hashable, LRUCache[Name, tuple[Entry, int, Check]]] = {}
         self._checks: dict[Application, list[Check]] = {}
@@ -63,6 +64,11 @@ class Request:
         check = covering[application] = application.checks.next(began)
         self.checks(application).append(check)
         return check
+
+    def note_lock(self) -> None:
+        """Record that the request has got its session's lock or turn, or has added a key, which may be a lock."""
+        self.has_locked = True
+        self.check_again()
 
     def check_again(self) -> None:
         """Make the request's next read wait for a check that is sent after this call."""

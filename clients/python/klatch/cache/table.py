@@ -70,10 +70,15 @@ class Table:
         self._entries: LRUCache[Name, tuple[Entry, int]] = LRUCache(max_bytes, lambda sized: sized[1])
         self._flights: dict[Name, Flight] = {}  # the latest of each key that has one
 
-    def read(self, request: Request, names: Collection[Name], load: Loader) -> dict[Name, Found]:
-        """Return the value of each key: from this process, from another request's load, from the owner, or loaded."""
+    def read(
+        self, request: Request, names: Collection[Name], load: Loader, since: Check | None = None
+    ) -> dict[Name, Found]:
+        """Return the value of each key: from this process, from another request's load, from the owner, or loaded.
+
+        A load counts as no newer than the check since, by default the request's first.
+        """
         check = request.check(self.application)
-        since = request.checks(self.application)[0]
+        since = since or request.checks(self.application)[0]
         found = self.hits(request, names, check)
         first_round = True
         private: set[Name] = set()  # the keys for which this request must send its own get

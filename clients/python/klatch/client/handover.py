@@ -16,4 +16,4 @@ def observe(route: str, response: Response) -> None:
     """Look for a lock or a turn in the response to a call of the running request."""
     is_about_turn = bool(response.turn) and route.startswith("GET ")
     if (is_about_turn or route.startswith("POST /v1/session/lock")) and (reader := current_reader.get()):
-        reader.check_again()
+        reader.note_lock()

@@ -55,7 +55,8 @@ class Access:
                 return [Loaded(value, tags, ttl)]
 
             self._caller.take_miss(name)
-            return self._table.read(self._request, [name], load_one)[name].value
+            since = self._caller.since(self._request, name, tags)
+            return self._table.read(self._request, [name], load_one, since)[name].value
         if found := self.look_up([name]):
             return found[name].value
         began = self._request.checks(self._table.application)[-1]
@@ -110,7 +111,9 @@ class Access:
             raise ValueError(refusal_of(name, value))
         if value.ttl <= 0:
             item["ttlMs"] = 0
-        return bool(self._update("add", name, item)["status"] == "stored")
+        is_added = bool(self._update("add", name, item)["status"] == "stored")
+        self._request.has_locked |= is_added
+        return is_added
 
     def increment(self, name: Name, delta: int) -> Fields:
         return self._update("incr", name, {"key": self._table.scopes.of_key(name), "integer": delta})

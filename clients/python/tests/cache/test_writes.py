@@ -149,6 +149,21 @@ class WriteTests(Processes, SimpleTestCase):
                     self.a.set("k", "again", tags=["t"])
                 self.assertEqual(self.everywhere("k"), ["again", "again"])
 
+    def test_delete_by_the_previous_holder_of_a_lock_does_not_drop_a_set_after_a_miss(self):
+        with request():
+            self.a.get("another")
+            in_request(self.b.delete, "list").result()
+            self.assertTrue(self.a.add("lock", 1))
+            self.a.set("list", [*self.a.get("list", []), "item"])
+        self.assertEqual(self.everywhere("list"), [["item"], ["item"]])
+
+    def test_own_delete_does_not_drop_a_load(self):
+        with request():
+            self.a.get("another")
+            self.a.delete("count")
+            self.a.get_or_set("count", give(0))
+            self.assertEqual(self.a.incr("count"), 1)
+
     def test_set_after_a_hit_or_long_after_a_jobs_miss_is_not_dropped(self):
         with request():
             self.a.get("hit")

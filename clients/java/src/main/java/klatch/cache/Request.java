@@ -35,6 +35,7 @@ public final class Request {
     private final Map<List<String>, Entry> unkept = new HashMap<>();
 
     private long unkeptBytes;
+    private boolean hasLocked;
 
     /**
      * Returns a Request for one call that is made after this request's response has ended. The caller may be unrelated
@@ -60,6 +61,12 @@ public final class Request {
     public Check firstCheck() {
         Check check = first;
         return check == null ? new Check() : check;
+    }
+
+    /** Notes that the request has got its session's lock or turn, or has added a key, which may be a lock. */
+    public synchronized void locked() {
+        hasLocked = true;
+        checkAgain();
     }
 
     /** Makes the request check again before its next read. */
@@ -90,8 +97,9 @@ public final class Request {
 
     /** Notes a miss. "scopes" are those of the cache and the key. */
     synchronized void missed(List<String> scopes, boolean hasFailed) {
-        // The request's own deletion must not drop the value that it loads afterwards.
-        Check since = latest != null && scopes.stream().anyMatch(written::contains) ? latest : first;
+        // The request's own deletion must not drop the value that it loads afterwards, nor that of a lock's last holder.
+        boolean isOwn = hasLocked || scopes.stream().anyMatch(written::contains);
+        Check since = latest != null && isOwn ? latest : first;
         if (hasFailed) {
             misses.put(scopes, new Check());
         } else {

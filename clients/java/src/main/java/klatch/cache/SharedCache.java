@@ -195,6 +195,7 @@ public final class SharedCache {
         if (value.isTooLarge()) {
             return CompletableFuture.failedFuture(sizeError(value));
         }
+        request.locked();
         return store(request, Op.ADD, key, value, null);
     }
 

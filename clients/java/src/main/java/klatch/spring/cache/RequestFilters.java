@@ -33,7 +33,7 @@ final class RequestFilters {
         public void doFilter(ServletRequest request, ServletResponse response, FilterChain chain)
                 throws IOException, ServletException {
             var caller = new Caller();
-            request.setAttribute(WebRequest.CACHE_HOOK, (Runnable) caller.request::checkAgain);
+            request.setAttribute(WebRequest.CACHE_HOOK, (Runnable) caller.request::locked);
             Caller previous = callers.swap(caller);
             try {
                 chain.doFilter(request, response);
@@ -53,7 +53,7 @@ final class RequestFilters {
                 return chain.filter(exchange); // a WebSocket's messages are not one request, so each read checks
             }
             var caller = new Caller();
-            exchange.getAttributes().put(WebRequest.CACHE_HOOK, (Runnable) caller.request::checkAgain);
+            exchange.getAttributes().put(WebRequest.CACHE_HOOK, (Runnable) caller.request::locked);
             return chain.filter(exchange)
                     .doFinally(signal -> caller.end())
                     .contextWrite(context -> context.put(Caller.class, caller));
