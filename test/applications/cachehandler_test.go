@@ -221,7 +221,7 @@ func (h *cacheHandler) load(entries []entry, beforeReturn func() error) cacheCom
 			value.Tags = append(value.Tags, rowTag(row))
 		}
 		if e.String() == translatedPage(0).String() {
-			value.Padding = strings.Repeat("x", 130<<10) // too large to share, so it stays in its process
+			value.Padding = strings.Repeat("x", 901<<10) // too large to share, so it stays in its process
 		}
 		shop.logf(e.row, "%s: load %s builds %s from %v", h.name, id, e, value.Versions)
 		values[e.key] = value

@@ -34,7 +34,8 @@ type cacheFault struct {
 	run  func(t *testing.T, s *cacheSite, random *rand.Rand, endure func())
 }
 
-var cacheFaults = []cacheFault{
+// processFaults each hit one node or one server.
+var processFaults = []cacheFault{
 	{"a node is killed", func(t *testing.T, s *cacheSite, random *rand.Rand, endure func()) {
 		victim := pick(random, s.started...)
 		victim.Kill()
@@ -56,11 +57,6 @@ var cacheFaults = []cacheFault{
 		defer disconnectStore(pick(random, s.started...))()
 		endure()
 	}},
-	{"all nodes lose the store", func(_ *testing.T, s *cacheSite, _ *rand.Rand, endure func()) {
-		defer disconnectStore(s.started...)()
-		endure()
-		endure() // they take some seconds to agree on the outage
-	}},
 	{"a server is killed", func(t *testing.T, s *cacheSite, random *rand.Rand, _ func()) {
 		s.crashServer(t, random.IntN(len(s.servers)))
 	}},
@@ -69,6 +65,14 @@ var cacheFaults = []cacheFault{
 		victim.Pause()
 		defer victim.Resume()
 		endure()
+	}},
+}
+
+var cacheFaults = append([]cacheFault{
+	{"all nodes lose the store", func(_ *testing.T, s *cacheSite, _ *rand.Rand, endure func()) {
+		defer disconnectStore(s.started...)()
+		endure()
+		endure() // they take some seconds to agree on the outage
 	}},
 	{"a backup is restored", func(t *testing.T, s *cacheSite, _ *rand.Rand, endure func()) {
 		restore := s.backUp(t)
@@ -83,6 +87,11 @@ var cacheFaults = []cacheFault{
 	{"purges are compacted", func(t *testing.T, s *cacheSite, random *rand.Rand, _ func()) {
 		s.compact(t, random.IntN(len(s.servers)))
 	}},
+}, processFaults...)
+
+// endureFault waits for as long as a fault lasts.
+func endureFault(random *rand.Rand) {
+	time.Sleep(longerThanTrust + time.Duration(random.IntN(2000))*time.Millisecond)
 }
 
 // testCacheHistory sends random requests while each fault happens once. After each, the caches must work again. The
@@ -97,7 +106,7 @@ func testCacheHistory(t *testing.T, s *cacheSite, seed uint64) {
 		s.randomRequest(t, randoms[client], client < historyWriters)
 	}}
 	random := rand.New(rand.NewPCG(seed, 0))
-	endure := func() { time.Sleep(longerThanTrust + time.Duration(random.IntN(2000))*time.Millisecond) }
+	endure := func() { endureFault(random) }
 	clients.While(t.Context(), func() {
 		for _, i := range random.Perm(len(cacheFaults)) {
 			fault, began := cacheFaults[i], time.Now()

@@ -40,13 +40,15 @@ func (e entry) String() string { return e.cache + "/" + e.key }
 
 func rowTag(row int) string { return fmt.Sprint("row:", row) }
 
-// cachedValue is what a load returns.
+// cachedValue is what a load returns, or a write stores.
 type cachedValue struct {
 	Entry    string      `json:"entry"`
 	Load     string      `json:"load"`     // the ID of the load, for the trace
 	Versions map[int]int `json:"versions"` // of the rows from which it is built, directly or not
 	Tags     []string    `json:"tags"`     // one for each of those rows
 	Padding  string      `json:"padding"`
+	// Integer makes an application with counters store only this number.
+	Integer int64 `json:"integer,omitempty"`
 }
 
 // invalidation returns the command that invalidates all values of a cache that are built from a row.

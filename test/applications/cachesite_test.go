@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -19,21 +20,35 @@ import (
 	"klatch/internal/testkit/testcluster"
 )
 
-// TestCaches checks the promise of the clients' caches: a request that begins after an invalidation has succeeded never
-// gets the old value. To add a client, give its application the routes below /cache in doc.go, and list it here.
+// TestCaches checks the promise of the clients' caches: a request that begins after an invalidation or a write has
+// succeeded never gets the old value. To add a client, give its application the routes below /cache in doc.go, and list
+// it here.
 func TestCaches(t *testing.T) {
 	for _, application := range []Application{springMVCCaches, webFluxCaches, Express, Django, FastAPI} {
 		t.Run(application.Name, func(t *testing.T) {
-			for _, race := range cacheRaces {
+			for _, race := range storiesOf(application, cacheRaces, writeStories) {
 				t.Run(race.name, func(t *testing.T) { race.run(t, startCacheSite(t, application, false)) })
 			}
 			for seed := *cacheSeed; seed < *cacheSeed+*cacheRuns; seed++ {
 				t.Run(fmt.Sprint("History-", seed), func(t *testing.T) {
 					testCacheHistory(t, startCacheSite(t, application, true), seed)
 				})
+				if offers(application, opSet) {
+					t.Run(fmt.Sprint("Registers-", seed), func(t *testing.T) {
+						testRegisters(t, startCacheSite(t, application, true), seed)
+					})
+				}
 			}
 		})
 	}
+}
+
+// storiesOf returns the stories of reads, and those of writes if the application can write.
+func storiesOf(application Application, reads, writes []cacheRace) []cacheRace {
+	if !offers(application, opSet) {
+		return reads
+	}
+	return slices.Concat(reads, writes)
 }
 
 // cacheSite is two servers of an application, three nodes and PostgreSQL.

@@ -110,8 +110,19 @@
 //	return                      ends the handler, or makes the load function return the command's "values"
 //	throw                       makes the load function fail with the message in args
 //
+// These ops are for caches that have them. Each has one key in args. The result has a member for that key only if the
+// read has hit, or the write has reported success:
+//
+//	peek          reads without a load function
+//	set, add      stores the key's member of the command's "values"
+//	incr          adds 1, and returns {"integer": SUM}
+//	touch         renews the TTL
+//	delete        deletes the key
+//
+// An application with incr stores a value that has the member "integer" as that number.
+//
 // The load function of a read runs commands in the same way. It begins by posting {"load": [KEY, …]} to GATE/7.
 //
 // Django's backend needs a value's tags before the load, so its application derives them from the key. Its getMany is a
-// get and then a put.
+// get and then a set.
 package applications

@@ -16,13 +16,37 @@ def tags_of(name, key):
     return [f"row:{row}"] if name == "products" else [f"row:{row}", f"row:{row ^ 1}"]
 
 
-def run(op, name, args, load):
+def run_on_key(op, cache, key, value):
+    """Return the result for the key, or None after a miss or a refusal."""
+    match op:
+        case "peek":
+            found = cache.get(key)
+            return {"integer": found} if isinstance(found, int) else found
+        case "set":
+            cache.set(key, value.get("integer", value), tags=value["tags"])
+            return {}
+        case "add":
+            return {} if cache.add(key, value.get("integer", value), tags=value["tags"]) else None
+        case "incr":
+            try:
+                return {"integer": cache.incr(key)}
+            except ValueError:
+                return None
+        case "touch":
+            return {} if cache.touch(key) else None
+        case "delete":
+            return {} if cache.delete(key) else None
+    raise NotImplementedError(op)
+
+
+def run(command, load):
+    op, name, args = command["op"], command["cache"], command.get("args")
     cache = caches[name]
     match op:
         case "get":
             [key] = args
             return {key: cache.get_or_set(key, lambda: load([key])[key], tags=tags_of(name, key))}
-        case "getMany":  # Django has no such call with a load function, so this is a get and then a put
+        case "getMany":  # Django has no such call with a load function, so this is a get and then a set
             values = cache.get_many(args)
             if missing := [key for key in args if key not in values]:
                 for key, value in load(missing).items():
@@ -35,6 +59,10 @@ def run(op, name, args, load):
             cache.invalidate_tag(*args)
         case "invalidateAll":
             cache.clear()
+        case _:
+            [key] = args
+            result = run_on_key(op, cache, key, command.get("values", {}).get(key))
+            return {} if result is None else {key: result}
 
 
 def run_commands(id, message):
@@ -52,9 +80,9 @@ def run_commands(id, message):
             return run_commands(id, {"load": keys})
 
         try:
-            message = {"values": run(command["op"], command["cache"], command.get("args"), load)}
+            message = {"values": run(command, load)}
         except Exception as error:
-            message = {"error": str(error)}
+            message = {"error": repr(error)}
 
 
 def in_request(request):

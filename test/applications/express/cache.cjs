@@ -19,6 +19,12 @@ const commands = {
   invalidate: (cache, keys) => cache.invalidate(...keys),
   invalidateTag: (cache, [tag]) => cache.invalidateTag(tag),
   invalidateAll: (cache) => cache.invalidateAll(),
+  peek: async (cache, [key]) => ({ [key]: await cache.get(key) }),
+  async set(cache, [key], load, values) {
+    await cache.set(key, values[key]);
+    return { [key]: {} };
+  },
+  delete: async (cache, [key]) => ((await cache.delete(key)) ? { [key]: {} } : {}),
 };
 
 // Posts message, and runs commands until the end of the handler or of the load function.
@@ -29,7 +35,7 @@ async function runCommands(id, message) {
   if (command.op === "throw") throw new Error(command.args[0]);
   const load = (keys) => runCommands(command.id, { load: keys });
   try {
-    message = { values: await commands[command.op](byName.get(command.cache), command.args, load) };
+    message = { values: await commands[command.op](byName.get(command.cache), command.args, load, command.values) };
   } catch (error) {
     message = { error: String(error) };
   }

@@ -11,6 +11,7 @@ import java.net.http.HttpResponse.BodyHandlers;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
+import org.springframework.cache.Cache;
 
 /** Gets the test's commands for the handlers below /cache. See ../../doc.go. */
 final class Commands {
@@ -18,6 +19,25 @@ final class Commands {
   private static final ObjectMapper JSON = new ObjectMapper();
 
   record Command(String id, String op, String cache, List<String> args, Map<String, Object> values) {}
+
+  /** Runs a command that has one key and no load function, and returns its result. It blocks. */
+  static Map<String, Object> runOnKey(Cache cache, Command command) {
+    String key = command.args().get(0);
+    if (command.op().equals("peek")) {
+      Object value = cache.get(key, Object.class);
+      return value == null ? Map.of() : Map.of(key, value);
+    }
+    boolean succeeded = switch (command.op()) {
+      case "set" -> {
+        cache.put(key, command.values().get(key));
+        yield true;
+      }
+      case "add" -> cache.putIfAbsent(key, command.values().get(key)) == null;
+      case "delete" -> cache.evictIfPresent(key);
+      default -> throw new UnsupportedOperationException(command.op());
+    };
+    return succeeded ? Map.of(key, Map.of()) : Map.of();
+  }
 
   /** Posts a message, and returns the next command. */
   static CompletableFuture<Command> post(String id, Map<String, ?> message) {

@@ -106,7 +106,7 @@ public class MvcCaches {
       case "get", "getMany" -> command.args().forEach(key -> values.put(key, read(command, key)));
       case "invalidate" -> transaction.executeWithoutResult(status -> command.args().forEach(cache::evict));
       case "invalidateAll" -> cache.clear();
-      default -> throw new UnsupportedOperationException(command.op());
+      default -> values.putAll(Commands.runOnKey(cache, command));
     }
     return values;
   }

@@ -5,6 +5,7 @@ import java.util.List;
 import java.util.Map;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
+import org.springframework.cache.CacheManager;
 import org.springframework.cache.annotation.CacheEvict;
 import org.springframework.cache.annotation.Cacheable;
 import org.springframework.cache.annotation.Caching;
@@ -20,6 +21,7 @@ import org.springframework.web.bind.annotation.RequestParam;
 import org.springframework.web.bind.annotation.RestController;
 import reactor.core.publisher.Flux;
 import reactor.core.publisher.Mono;
+import reactor.core.scheduler.Schedulers;
 
 /** Does what {@link MvcCaches} does, on WebFlux. */
 @EnableAutoConfiguration
@@ -79,9 +81,11 @@ public class WebFluxCaches {
 
   private final TransactionalOperator transaction = TransactionalOperator.create(new Transactions());
   private final Cached cached;
+  private final CacheManager caches;
 
-  WebFluxCaches(Cached cached) {
+  WebFluxCaches(Cached cached, CacheManager caches) {
     this.cached = cached;
+    this.caches = caches;
   }
 
   public static void main(String[] args) {
@@ -121,7 +125,8 @@ public class WebFluxCaches {
       case "invalidate" -> transaction.transactional(
           Flux.fromIterable(command.args()).concatMap(key -> cached.evict(command.cache(), key)).then());
       case "invalidateAll" -> cached.clear(command.cache());
-      default -> Mono.error(new UnsupportedOperationException(command.op()));
+      default -> Mono.fromCallable(() -> Commands.runOnKey(caches.getCache(command.cache()), command))
+          .subscribeOn(Schedulers.boundedElastic());
     };
   }
 
