@@ -12,8 +12,8 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/appcache"
-	"klatch/internal/clock"
 	"klatch/internal/cache"
+	"klatch/internal/clock"
 	"klatch/internal/http/traffic"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
