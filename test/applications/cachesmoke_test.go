@@ -15,7 +15,7 @@ func TestSmokeCaches(t *testing.T) {
 	for _, application := range []Application{springMVCCaches, Express, Django} {
 		t.Run(application.Name, func(t *testing.T) {
 			s := startCacheSiteOn(t, startLoopbackCluster(t), application, false)
-			for _, race := range quickCacheRaces {
+			for _, race := range storiesOf(application, quickCacheRaces, quickWriteStories) {
 				s.waitUntilCaching(t) // the previous story may have ended in an outage
 				t.Run(race.name, func(t *testing.T) { race.run(t, s) })
 			}

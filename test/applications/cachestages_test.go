@@ -38,7 +38,11 @@ type stage struct {
 // last, since the retry of a failed invalidation would remove the values of a later stage.
 func testRegisters(t *testing.T, s *cacheSite, seed uint64) {
 	s.network.intercept(t, s.scatter)
-	newStage(t, s).run("calm", seed, false, func(g *stage) { g.await(calmRequests) })
+	newStage(t, s).run("calm", seed, false, func(g *stage) {
+		for range calmRequests / settleRequests { // each wait has its own timeout
+			g.await(settleRequests)
+		}
+	})
 	s.network.intercept(t, nil) // a client must be able to avoid a node that has stopped
 	newStage(t, s).run("handovers", seed, false, (*stage).changeNodes)
 	s.network.intercept(t, s.scatter)
