@@ -10,8 +10,6 @@ import (
 	"testing"
 
 	"klatch/internal/loadgen"
-	"klatch/internal/testkit"
-	"klatch/internal/testkit/testcluster"
 )
 
 // quickWriteStories are like quickCacheRaces, for an application that can write.
@@ -199,19 +197,17 @@ func testLostResponse(t *testing.T, s *cacheSite) {
 }
 
 func testSetAfterNodeWasAdded(t *testing.T, s *cacheSite) {
-	testSetAfterFalseMiss(t, s, false, func() { s.add(t) }, func() {})
+	testSetAfterFalseMiss(t, s, func() { s.add(t) }, func() {})
 }
 
-// The Node.js client gives a get, and a set after a miss, only one second, and completes the set in the background. A
-// purge waits longer than that for a node that hangs. So there the old value has to go soon, and not at once.
 func testSetWhileNodeHangs(t *testing.T, s *cacheSite) {
 	s.route(t, s.started[0], nil) // a server whose checks time out would not use its old values
-	testSetAfterFalseMiss(t, s, s.application.Name == Express.Name, s.started[1].Pause, s.started[1].Resume)
+	testSetAfterFalseMiss(t, s, s.started[1].Pause, s.started[1].Resume)
 }
 
 // Server 1 has loaded some products. After a change of their owners, requests on server 0 miss them, change their rows,
 // and set the new values. If those sets counted as loads, server 1 would keep the old ones.
-func testSetAfterFalseMiss(t *testing.T, s *cacheSite, mayLag bool, changeOwners, restore func()) {
+func testSetAfterFalseMiss(t *testing.T, s *cacheSite, changeOwners, restore func()) {
 	const count = 40
 	var entries []entry
 	for range count {
@@ -231,18 +227,9 @@ func testSetAfterFalseMiss(t *testing.T, s *cacheSite, mayLag bool, changeOwners
 		version := s.shop.commit(e.row)
 		h.must(opSet, e, cachedValue{Load: h.name, Versions: map[int]int{e.row: version}})
 		s.shop.logf(e.row, "%s: the set of version %d has returned", h.name, version)
-		if !mayLag {
-			s.shop.require(cacheRow{products, e.row}, version)
-			s.read(t, 1, e)
-		}
+		s.shop.require(cacheRow{products, e.row}, version)
+		s.read(t, 1, e)
 	}}.Run(t.Context())
-	for _, e := range entries {
-		testkit.WaitFor(t, testcluster.Timeout, "the end of the old value of "+e.String(), func() bool {
-			got, hit := s.must(t, 1, opRead, e, cachedValue{})
-			return !hit || got.Versions[e.row] > 0
-		})
-		s.shop.require(cacheRow{products, e.row}, s.shop.version(e.row))
-	}
 	if misses.Load() == 0 {
 		t.Errorf("all %d keys have hit, want some misses", count)
 	}
