@@ -204,8 +204,15 @@ public final class SharedCache {
             return delete(request, List.of(key))
                     .thenCompose(ignored -> CompletableFuture.failedFuture(sizeError(value)));
         }
+        return new Write(this, request, op, since)
+                .run(List.of(item(key, value)))
+                .whenComplete((stored, error) -> forget(key));
+    }
+
+    /** Keeps later reads from a key's entry and flight. The write of a private value changes no epoch that could. */
+    private void forget(String key) {
         entries.drop(key);
-        return new Write(this, request, op, since).run(List.of(item(key, value)));
+        flights.remove(key);
     }
 
     private IllegalArgumentException sizeError(Value value) {
@@ -229,7 +236,6 @@ public final class SharedCache {
     }
 
     private CompletableFuture<Boolean> delete(Request request, Op op, List<String> keys) {
-        keys.forEach(entries::drop);
         TraceContext trace = caches.tracing.current();
         CompletableFuture<Boolean> deleted = completedFuture(false);
         for (int start = 0; start < keys.size(); start += Write.MAX_ITEMS) {
@@ -242,6 +248,7 @@ public final class SharedCache {
                     .thenApply(latest -> earlier || latest));
         }
         return deleted.whenComplete((ignored, error) -> {
+            keys.forEach(this::forget);
             if (error != null && keys.size() > Write.MAX_ITEMS) { // the later batches have not been sent
                 retryAsInvalidation(keys.stream().map(scopes::ofKey).collect(Collectors.toList()));
             }

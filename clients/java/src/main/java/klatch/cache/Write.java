@@ -60,7 +60,7 @@ final class Write {
     CompletableFuture<Boolean> run(List<Map<String, Object>> items) {
         List<String> scopes = scopesOf(items);
         return cache.afterFills(scopes)
-                .thenCompose(ignored -> caches.checks.purges == null ? sendFirst(items) : send(items, 1))
+                .thenCompose(ignored -> caches.checks.purges == null ? checkAndSend(items, 1) : send(items, 1))
                 .whenComplete((ignored, error) -> {
                     if (error != null && op != Op.ADD) {
                         cache.retryAsInvalidation(scopes);
@@ -78,17 +78,20 @@ final class Write {
     }
 
     /**
-     * Sends the write of a process that has no epoch yet. A check gives up after one attempt. So a deletion then becomes
-     * an invalidation, which needs no epoch, and waits for a node that is restarting.
+     * Sends a write whose process has no epoch yet, or only a stale one. A check gives up after one attempt. So a deletion
+     * then becomes an invalidation, which needs no epoch, and waits for a node that is restarting.
      */
-    private CompletableFuture<Void> sendFirst(List<Map<String, Object>> items) {
+    private CompletableFuture<Void> checkAndSend(List<Map<String, Object>> items, int round) {
         Check check = caches.checks.fresh();
         return check.done.thenCompose(ignored -> {
             if (check.hasSucceeded()) {
-                return send(items, 1);
+                return send(items, round);
             }
             boolean deletes = op == Op.DELETE || op == Op.DELETE_LOADED;
-            return deletes ? trace.call(() -> caches.invalidations.send(scopesOf(items))) : failure(check);
+            if (!deletes) {
+                return failure(check);
+            }
+            return trace.call(() -> caches.invalidations.send(scopesOf(items))).thenRun(caches.checks::expire);
         });
     }
 
@@ -133,8 +136,7 @@ final class Write {
         if (round == MAX_ROUNDS) {
             return failedFuture(new KlatchException(503, "Other nodes keep invalidating the key of a write", null));
         }
-        Check check = caches.checks.fresh();
-        return check.done.thenCompose(ignored -> check.hasSucceeded() ? send(stale, round + 1) : failure(check));
+        return checkAndSend(stale, round + 1);
     }
 
     private CompletableFuture<Void> failure(Check check) {

@@ -636,6 +636,29 @@ class SharedCacheTest {
     }
 
     @Test
+    void readAfterAWriteJoinsNoEarlierLoad() {
+        a.set("k", "first");
+        a.invalidate("k");
+        var reader = new Request();
+        outlast(a.caches.check(reader).join());
+        var slow = new SlowLoad();
+        a.start("k", slow);
+        slow.awaitStart();
+        a.set("k", "written");
+        var read = a.start(reader, "k", () -> completedFuture(NOT_CACHED));
+        slow.finish("old");
+        assertEquals("written", read.join());
+    }
+
+    @Test
+    void deletionWorksWithoutACheck() {
+        b.get("k", "old");
+        a.beforeCall = failing("check");
+        a.invalidate("k");
+        assertEquals("new", b.get("k", "new"));
+    }
+
+    @Test
     void failedAddInvalidatesNothing() {
         b.set("k", "lock");
         a.beforeCall = failing("put");
