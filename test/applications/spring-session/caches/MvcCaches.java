@@ -5,17 +5,16 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
+import java.util.concurrent.Executors;
 import java.util.function.Supplier;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
+import org.springframework.cache.Cache;
 import org.springframework.cache.CacheManager;
 import org.springframework.cache.annotation.Cacheable;
 import org.springframework.cache.annotation.EnableCaching;
 import org.springframework.context.annotation.Import;
-import org.springframework.transaction.TransactionDefinition;
-import org.springframework.transaction.support.AbstractPlatformTransactionManager;
-import org.springframework.transaction.support.DefaultTransactionStatus;
-import org.springframework.transaction.support.TransactionTemplate;
 import org.springframework.web.bind.annotation.GetMapping;
 import org.springframework.web.bind.annotation.RequestParam;
 import org.springframework.web.bind.annotation.RestController;
@@ -39,24 +38,7 @@ public class MvcCaches {
     }
   }
 
-  /** Has no database. Its commit makes one invalidation of several evictions. */
-  static class Transactions extends AbstractPlatformTransactionManager {
-    @Override
-    protected Object doGetTransaction() {
-      return new Object();
-    }
-
-    @Override
-    protected void doBegin(Object transaction, TransactionDefinition definition) {}
-
-    @Override
-    protected void doCommit(DefaultTransactionStatus status) {}
-
-    @Override
-    protected void doRollback(DefaultTransactionStatus status) {}
-  }
-
-  private final TransactionTemplate transaction = new TransactionTemplate(new Transactions());
+  private final Executor evictors = Executors.newFixedThreadPool(16);
   private final Cached cached;
   private final CacheManager caches;
 
@@ -104,11 +86,17 @@ public class MvcCaches {
     var values = new HashMap<String, Object>();
     switch (command.op()) {
       case "get", "getMany" -> command.args().forEach(key -> values.put(key, read(command, key)));
-      case "invalidate" -> transaction.executeWithoutResult(status -> command.args().forEach(cache::evict));
+      case "invalidate" -> evictEach(cache, command.args());
       case "invalidateAll" -> cache.clear();
       default -> values.putAll(Commands.runOnKey(cache, command));
     }
     return values;
+  }
+
+  /** Evicts in parallel, so that the nodes can store many evictions together, and one that fails skips no other. */
+  private void evictEach(Cache cache, List<String> keys) {
+    var evictions = keys.stream().map(key -> CompletableFuture.runAsync(() -> cache.evict(key), evictors));
+    CompletableFuture.allOf(evictions.toArray(CompletableFuture[]::new)).join();
   }
 
   private Object read(Command command, String key) {

@@ -11,11 +11,6 @@ import org.springframework.cache.annotation.Cacheable;
 import org.springframework.cache.annotation.Caching;
 import org.springframework.cache.annotation.EnableCaching;
 import org.springframework.context.annotation.Import;
-import org.springframework.transaction.TransactionDefinition;
-import org.springframework.transaction.reactive.AbstractReactiveTransactionManager;
-import org.springframework.transaction.reactive.GenericReactiveTransaction;
-import org.springframework.transaction.reactive.TransactionSynchronizationManager;
-import org.springframework.transaction.reactive.TransactionalOperator;
 import org.springframework.web.bind.annotation.GetMapping;
 import org.springframework.web.bind.annotation.RequestParam;
 import org.springframework.web.bind.annotation.RestController;
@@ -57,29 +52,6 @@ public class WebFluxCaches {
     }
   }
 
-  static class Transactions extends AbstractReactiveTransactionManager {
-    @Override
-    protected Object doGetTransaction(TransactionSynchronizationManager manager) {
-      return new Object();
-    }
-
-    @Override
-    protected Mono<Void> doBegin(TransactionSynchronizationManager manager, Object o, TransactionDefinition d) {
-      return Mono.empty();
-    }
-
-    @Override
-    protected Mono<Void> doCommit(TransactionSynchronizationManager manager, GenericReactiveTransaction status) {
-      return Mono.empty();
-    }
-
-    @Override
-    protected Mono<Void> doRollback(TransactionSynchronizationManager manager, GenericReactiveTransaction status) {
-      return Mono.empty();
-    }
-  }
-
-  private final TransactionalOperator transaction = TransactionalOperator.create(new Transactions());
   private final Cached cached;
   private final CacheManager caches;
 
@@ -122,8 +94,8 @@ public class WebFluxCaches {
       case "get", "getMany" -> Flux.fromIterable(command.args())
           .concatMap(key -> read(command, key).map(value -> Map.entry(key, value)))
           .collectMap(Map.Entry::getKey, Map.Entry::getValue);
-      case "invalidate" -> transaction.transactional(
-          Flux.fromIterable(command.args()).concatMap(key -> cached.evict(command.cache(), key)).then());
+      case "invalidate" -> Mono.whenDelayError(
+          command.args().stream().map(key -> cached.evict(command.cache(), key)).toList());
       case "invalidateAll" -> cached.clear(command.cache());
       default -> Mono.fromCallable(() -> Commands.runOnKey(caches.getCache(command.cache()), command))
           .subscribeOn(Schedulers.boundedElastic());
