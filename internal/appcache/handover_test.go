@@ -58,3 +58,17 @@ func TestHandoverKeepsWrittenValuesAndResults(t *testing.T) {
 		})
 	}
 }
+
+func TestHandoverKeepsResultsOfKeyWithLoadedValue(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *testCluster, key string) {
+		r := c.begin(0)
+		abandoned := putOf(r.Header, Incr, itemOf(key, "1"))
+		r.send(abandoned)
+		r.fill(key, "5")
+		c.nodes[2].leave()
+		c.begin(0).write(Set, key, "7", "stored")
+		if got := r.send(abandoned); got != "missing" {
+			t.Errorf("the repeated incr = %s, want missing, as the first time", got)
+		}
+	})
+}

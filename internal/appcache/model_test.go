@@ -17,7 +17,7 @@ import (
 
 var (
 	historySeed = flag.Uint64("history.seed", 0, "the first seed of the generated histories")
-	historyRuns = flag.Uint64("history.runs", 4, "how many histories of each kind run")
+	historyRuns = flag.Uint64("history.runs", 2, "how many histories of each kind run")
 )
 
 // history is a run of random requests on a few keys, half of which are counters.

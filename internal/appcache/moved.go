@@ -2,6 +2,7 @@ package appcache
 
 import (
 	"context"
+	"slices"
 	"time"
 )
 
@@ -71,10 +72,10 @@ func (o *owner) awaitArrivals(ctx context.Context, tenant string, keys []string)
 }
 
 // keysToMove returns the selected keys whose entries are worth sending. A filled value can be loaded again, and would
-// only hold up the calls that wait for the handover.
+// only hold up the calls that wait for the handover. But the results of its key's writes must move.
 func (o *owner) keysToMove(selected func(key string) bool) (keys []entryKey) {
 	visit(&o.mu, o.entries, func(key entryKey, e *entry) {
-		if (e.value == nil || !e.value.filled) && selected(key.key) {
+		if (e.value == nil || !e.value.filled || len(e.Results) > 0) && selected(key.key) {
 			keys = append(keys, key)
 		}
 	})
@@ -110,7 +111,7 @@ func (o *owner) release(keys []entryKey) (moved []movedEntry, rest []entryKey) {
 	return moved, nil
 }
 
-// receive stores moved entries, except where this node has a value of its own, or knows of a later write.
+// receive stores moved entries. It drops their values where this node has its own, or knows of a later write.
 func (o *owner) receive(ctx context.Context, moved []movedEntry) error {
 	for _, m := range moved {
 		if err := o.catchUp(ctx, m.Tenant, m.Past.Epoch); err != nil {
@@ -128,18 +129,24 @@ func (o *owner) adopt(m movedEntry, now time.Time) {
 	if o.purging[key] != nil {
 		return
 	}
-	if own := o.find(key, now); own.value != nil || own.Changed > m.Past.Epoch {
-		return
+	for i := range m.Past.Results {
+		m.Past.Results[i].until = now.Add(resultLifetime)
 	}
-	e := &entry{past: m.Past}
-	for i := range e.Results {
-		e.Results[i].until = now.Add(resultLifetime)
+	e := o.find(key, now)
+	// Whichever value stays, an abandoned attempt of a write that either node has run must not run again.
+	results, fence := slices.Concat(m.Past.Results, e.Results), m.Past.Fence
+	if e.value != nil || e.Changed > m.Past.Epoch {
+		fence = max(fence, e.Fence)
+	} else {
+		e = &entry{past: m.Past}
+		if m.Item.hasResult() {
+			v := newValue(m.Item, m.Cache, o.names.of(m.Tenant, m.Name), now)
+			v.loaded = m.Loaded
+			e.setValue(v)
+		}
 	}
-	if m.Item.hasResult() {
-		v := newValue(m.Item, m.Cache, o.names.of(m.Tenant, m.Name), now)
-		v.loaded = m.Loaded
-		e.setValue(v)
-	}
+	e.Results = results[max(len(results)-maxResults, 0):]
+	e.Fence = fence
 	o.update(key, e, now)
 	o.keep(key, e)
 }

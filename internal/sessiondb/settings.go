@@ -23,7 +23,7 @@ const maxIndependent = 100
 func parseIndependent(patterns []string) ([]string, error) {
 	invalid := func(pattern string) bool {
 		prefix := strings.TrimSuffix(pattern, "*")
-		return prefix == "" || strings.Contains(prefix, "*")
+		return prefix == "" || strings.Contains(prefix, "*") || strings.TrimSpace(pattern) != pattern
 	}
 	if len(patterns) > maxIndependent || slices.ContainsFunc(patterns, invalid) {
 		return nil, errors.New("invalid pattern")
