@@ -240,7 +240,7 @@ func testJoinsOldLoad(t *testing.T, s *cacheSite) {
 		story(how, 1)
 	}
 	s.network.intercept(t, func(w http.ResponseWriter, r *http.Request, node http.Handler) {
-		if operation(r) == "invalidate" {
+		if operation(r) == "invalidate" || operation(r) == "put" { // Spring and Django delete with the latter
 			node.ServeHTTP(w, r)
 			return
 		}

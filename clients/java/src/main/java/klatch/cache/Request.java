@@ -97,7 +97,7 @@ public final class Request {
 
     /** Notes a miss. "scopes" are those of the cache and the key. */
     synchronized void missed(List<String> scopes, boolean hasFailed) {
-        // The request's own deletion must not drop the value that it loads afterwards, nor that of a lock's last holder.
+        // Neither the request's own deletion nor that of a lock's last holder must drop what it loads afterwards.
         boolean isOwn = hasLocked || scopes.stream().anyMatch(written::contains);
         Check since = latest != null && isOwn ? latest : first;
         if (hasFailed) {
