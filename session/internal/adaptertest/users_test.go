@@ -195,6 +195,12 @@ func TestLogoutOfNamedUserIsFinal(t *testing.T) {
 			for _, login := range []string{ann, unnamed} {
 				inLibraries(t, login+script, sessiondb.Settings{Conflict: conflict}, func(b *browser) {
 					b.run(login + script)
+					// In strict mode, scs refuses the save of a second logout, which then ends the session.
+					isRepeated := strings.HasPrefix(script, "a:load b:-user,save a:-user")
+					if isRepeated && conflict == rules.Strict && strings.Contains(b.t.Name(), "/scs/") {
+						b.expect("")
+						return
+					}
 					b.expect(want)
 				})
 			}

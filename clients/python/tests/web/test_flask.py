@@ -122,7 +122,7 @@ class ExtensionTests(TestCase):
                 session["n"] = want + 1
 
     def test_wrong_settings_are_named(self):
-        for name, value in {"node": [], "nodes": NODE, "user": 1, "lock_paths": "/cart", "in_memory": "no"}.items():
+        for name, value in {"node": [], "nodes": [], "user": 1, "lock_paths": "/cart", "in_memory": "no"}.items():
             self.assertRaisesRegex(ValueError, f"KLATCH_{name.upper()}", FlaskSite, **{name: value})
 
     def test_settings_after_init_app_apply(self):
