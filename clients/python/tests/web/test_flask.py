@@ -20,7 +20,6 @@ from werkzeug.exceptions import HTTPException
 
 from klatch.flask import Klatch, import_sessions, logout_everywhere, logout_session, sessions_of
 
-from .. import NODE
 from ..browser import crash, is_locked, recorded_calls
 from ..test_outages import outage
 from .sites import (
