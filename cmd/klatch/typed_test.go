@@ -45,8 +45,8 @@ func meaning(t *testing.T, key, text string) string {
 }
 
 func TestUnambiguousSettingsWorkLikeCleanOnes(t *testing.T) {
-	t.Setenv("HOME", "/home/ann")
-	t.Setenv("USERPROFILE", "/home/ann")
+	t.Setenv("HOME", "/srv/ann")
+	t.Setenv("USERPROFILE", "/srv/ann")
 	for _, c := range []struct{ key, typed, clean string }{
 		{"memory", "1 GiB", "1073741824"},
 		{"memory", "1.5\u00a0GiB", "1536MiB"},
@@ -69,9 +69,9 @@ func TestUnambiguousSettingsWorkLikeCleanOnes(t *testing.T) {
 		{"session.independent", "default, lastSeen,", "default,lastSeen"},
 		{"redis.protected", "sess:*\nlock:*\n", "sess:*,lock:*"},
 		{"origin.url", "http://a/ http://b/,", "http://a/,http://b/"},
-		{"secret-file", "~/secret", "/home/ann/secret"},
-		{"tls.cert", "~/my site.pem, b.pem", "/home/ann/my site.pem,b.pem"},
-		{"backup.dir", "~", "/home/ann"},
+		{"secret-file", "~/secret", "/srv/ann/secret"},
+		{"tls.cert", "~/my site.pem, b.pem", "/srv/ann/my site.pem,b.pem"},
+		{"backup.dir", "~", "/srv/ann"},
 	} {
 		if got, want := meaning(t, c.key, c.typed), meaning(t, c.key, c.clean); got != want {
 			t.Errorf("%s: %q means %s, want %s", c.key, c.typed, got, want)
