@@ -1485,7 +1485,7 @@ paths:
       summary: List what has been invalidated
       description: |
         A client calls this once for each web request, for all of its caches. The response includes every invalidation that
-        has returned before the call. [The client specification](reference/clients.md#caches) has the rules.
+        has returned before the call. [The client specification](contributing/cache-protocol.md) has the rules.
       requestBody:
         required: true
         content:
@@ -1605,7 +1605,7 @@ paths:
       security: [{ token: [write] }]
       summary: Set, add, increment, touch or delete values
       description: |
-        The owner of each key runs its writes one at a time. [The client specification](reference/clients.md#writes)
+        The owner of each key runs its writes one at a time. [The client specification](contributing/cache-protocol.md#writes)
         explains each `op`. After a 503, each item may have been applied or not.
       requestBody:
         required: true

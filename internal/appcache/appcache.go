@@ -1,5 +1,5 @@
 // Package appcache is the nodes' part of the application caches, which the clients for other languages offer.
-// docs/reference/clients.md specifies the clients' part.
+// docs/contributing/cache-protocol.md specifies the clients' part.
 //
 // An application keeps values in its own memory, and validates them as a node validates those of a Go cache: by the
 // generations of package purge. It cannot receive notifications, so it pulls them instead.

@@ -42,7 +42,7 @@ func (n Name) TagScope(tag string) string { return n.scope("t" + tag) }
 // scopeLength is that of 16 bytes in base64.
 const scopeLength = 22
 
-// scope hashes as the clients do; see docs/reference/clients.md#scopes. Only they compute the scope of a key.
+// scope hashes as the clients do; see docs/contributing/cache-protocol.md#scopes. Only they compute the scope of a key.
 func (n Name) scope(subject string) string {
 	sum := sha256.Sum256([]byte(n.Application + "\x00" + n.Cache + "\x00" + subject))
 	return base64.RawURLEncoding.EncodeToString(sum[:])[:scopeLength]

@@ -28,7 +28,7 @@ var ErrNoOwner = errors.New("the node that holds the key has not completed the w
 // Op is the kind of a write.
 type Op string
 
-// The writes. docs/reference/clients.md#writes says which client call becomes which.
+// The writes. docs/contributing/cache-protocol.md#writes says which client call becomes which.
 const (
 	Set Op = "set"
 	// Put is a set that leaves the key empty if somebody has changed it after Header.Since. With

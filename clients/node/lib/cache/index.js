@@ -1,7 +1,7 @@
 "use strict";
 
 // Caches whose values live in this process, and are never older than an invalidation on any server.
-// docs/reference/clients.md#caches specifies them, and index.d.ts documents their options and methods.
+// docs/contributing/cache-protocol.md specifies them, and index.d.ts documents their options and methods.
 //
 // - checks.js asks a node, once for each request, what has been invalidated. purges.js remembers the replies.
 // - cache.js serves the values that are still valid. On a miss, it starts a flight (flight.js), which asks the key's

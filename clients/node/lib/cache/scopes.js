@@ -8,7 +8,7 @@ const SCOPE_LENGTH = 22;
 
 /**
  * Computes the scopes of one cache. A scope is a hash that stands for what an invalidation can name: the whole cache, a
- * key or a tag. Nodes see only scopes; see docs/reference/clients.md#scopes.
+ * key or a tag. Nodes see only scopes; see docs/contributing/cache-protocol.md#scopes.
  */
 class Scopes {
   all;

@@ -1,6 +1,6 @@
 """Caches whose values live in this process, and are never older than an invalidation on any server.
 
-docs/reference/clients.md#caches specifies them. The modules, from the top:
+docs/contributing/cache-protocol.md specifies them. The modules, from the top:
 
 - api.py has the public classes, and requests.py finds the web request of the running code.
 - table.py serves the values that are still valid, and loads the others. caller.py adds Django's get and set.

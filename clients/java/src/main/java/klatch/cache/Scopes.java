@@ -8,7 +8,7 @@ import klatch.client.Sha256;
 
 /**
  * Computes the scopes of one cache. A scope is a hash that stands for what an invalidation can name: the whole cache,
- * or a key. Nodes see only scopes; see docs/reference/clients.md#scopes.
+ * or a key. Nodes see only scopes; see docs/contributing/cache-protocol.md#scopes.
  */
 final class Scopes {
     private static final int MAX_NAME_BYTES = 128;

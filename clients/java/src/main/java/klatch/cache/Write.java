@@ -13,7 +13,7 @@ import klatch.client.KlatchException;
 import klatch.client.Reply;
 import klatch.client.TraceContext;
 
-/** One "put" with all of its rounds. docs/reference/clients.md#writes has the rules. */
+/** One "put" with all of its rounds. docs/contributing/cache-protocol.md#writes has the rules. */
 final class Write {
     /** The node's limit for one call. */
     static final int MAX_ITEMS = 100;

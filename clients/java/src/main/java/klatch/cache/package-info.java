@@ -1,6 +1,6 @@
 /**
  * Caches whose values live in this process, and are never older than an invalidation on any server.
- * docs/reference/clients.md#caches specifies them. This package knows no framework. It is not for applications, and may
+ * docs/contributing/cache-protocol.md specifies them. This package knows no framework. It is not for applications, and may
  * change in any release.
  *
  * <ul>
