@@ -224,6 +224,7 @@ nav:
           - reference/go-sessions.md
           - reference/http-api.md
           - reference/clients.md
+          - contributing/cache-protocol.md
   - Project:
       - repository/CHANGELOG.md
       - repository/SECURITY.md

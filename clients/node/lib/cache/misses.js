@@ -9,7 +9,8 @@ const MAX_SCOPES = 32_768; // a request that streams for hours forgets its oldes
 
 /**
  * The keys that one request has read without a load function, and has not found. A set of such a key may be a load that
- * a delete has overtaken, so its owner must know since when deletes count; see docs/contributing/cache-protocol.md#writes.
+ * a delete has overtaken, so its owner must know since when deletes count; see
+ * docs/contributing/cache-protocol.md#writes.
  */
 class Misses {
   /** @type {Map<string, Miss>} */

@@ -1,7 +1,7 @@
 /**
  * Caches whose values live in this process, and are never older than an invalidation on any server.
- * docs/contributing/cache-protocol.md specifies them. This package knows no framework. It is not for applications, and may
- * change in any release.
+ * docs/contributing/cache-protocol.md specifies them. This package knows no framework. It is not for applications, and
+ * may change in any release.
  *
  * <ul>
  *   <li>{@code Checks} asks a node, once for each request, what has been invalidated. {@code Purges} remembers the
