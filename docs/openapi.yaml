@@ -122,6 +122,7 @@ paths:
         - $ref: "#/components/parameters/Passive"
         - $ref: "#/components/parameters/After"
         - $ref: "#/components/parameters/Proof"
+        - $ref: "#/components/parameters/CacheCheck"
         - { name: If-None-Match, in: header, schema: { type: string } }
       responses:
         "200":
@@ -437,6 +438,7 @@ paths:
         Blocks while another client holds the lock. The lock expires after `ttl` unless renewed. Other clients can still
         read and delete the session.
       parameters:
+        - $ref: "#/components/parameters/CacheCheck"
         - $ref: "#/components/parameters/Passive"
         - $ref: "#/components/parameters/After"
         - $ref: "#/components/parameters/Proof"
@@ -1499,7 +1501,7 @@ paths:
                 epoch: { type: integer, description: Likewise. }
                 hits:
                   type: object
-                  maxProperties: 100
+                  maxProperties: 500
                   additionalProperties: { type: integer }
                   description: The local hits of each cache since the last report. Only for the console and the metrics.
       responses:
@@ -1519,7 +1521,7 @@ paths:
                     description: The generation of each scope that was purged since the client's epoch.
                   everything:
                     type: boolean
-                    description: In place of `purged`, if there are over 1,024 or they are unknown.
+                    description: In place of `purged`, if there are over 16,384 or they are unknown.
                   unstored:
                     type: array
                     items: { $ref: "#/components/schemas/CacheScope" }
@@ -1538,8 +1540,9 @@ paths:
         If an owner has no value, one client gets `load`, and the others get `pending`. After three seconds, and then at
         doubling intervals, another client gets `load`.
 
-        A value is also `pending` if it would take the response beyond 200 KiB, unless it is the first. A get waits for up
+        A value is also `pending` if it would take the response beyond 700 KiB, unless it is the first. A get waits for up
         to a second for a write of its key.
+      parameters: [{ $ref: "#/components/parameters/CacheCheck" }]
       requestBody:
         required: true
         content:
@@ -1550,7 +1553,8 @@ paths:
                 - type: object
                   required: [keys]
                   properties:
-                    keys: { type: array, minItems: 1, maxItems: 100, items: { $ref: "#/components/schemas/CacheScope" } }
+                    keys: { type: array, minItems: 1, maxItems: 500, items: { $ref: "#/components/schemas/CacheScope" } }
+                    sinceCheck: { type: boolean, description: Takes `since` from the check in `Klatch-Cache-Check`. }
                     wait: { type: boolean, description: "If all keys are pending, wait for up to a second." }
                     version:
                       type: integer
@@ -1560,7 +1564,7 @@ paths:
                         gets, and an integer is a miss.
       responses:
         "200":
-          description: An item for each key, in order.
+          description: An item for each key, in order. There are none if the response cannot carry the requested check.
           content:
             application/json:
               schema:
@@ -1594,9 +1598,25 @@ paths:
         content:
           application/json:
             schema:
-              $ref: "#/components/schemas/CacheFill"
+              allOf:
+                - { $ref: "#/components/schemas/CacheFill" }
+                - type: object
+                  properties:
+                    version: { type: integer, enum: [1, 2], description: "With 2, the response lists the conflicts." }
       responses:
-        "204": { description: "The owners have the values, or have dropped them." }
+        "200":
+          description: The owners have the values, have other ones, or have dropped them.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [conflicts]
+                properties:
+                  conflicts:
+                    type: array
+                    items: { $ref: "#/components/schemas/CacheScope" }
+                    description: The keys for which the owners have other values. The client drops its own.
+        "204": { description: "The same, without `version`." }
         "400": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
   /v1/application-caches/put:
@@ -1607,6 +1627,7 @@ paths:
       description: |
         The owner of each key runs its writes one at a time. [The client specification](contributing/cache-protocol.md#writes)
         explains each `op`. After a 503, each item may have been applied or not.
+      parameters: [{ $ref: "#/components/parameters/CacheCheck" }]
       requestBody:
         required: true
         content:
@@ -1662,6 +1683,7 @@ paths:
       description: |
         Waits until no node can serve the old values, which takes up to four seconds if a node is unreachable. If the store
         is down, the nodes retry the invalidation, and their checks list it as `unstored`.
+      parameters: [{ $ref: "#/components/parameters/CacheCheck" }]
       requestBody:
         required: true
         content:
@@ -1671,6 +1693,11 @@ paths:
               required: [scopes]
               properties:
                 scopes: { type: array, minItems: 1, maxItems: 1024, items: { $ref: "#/components/schemas/CacheScope" } }
+                caches:
+                  type: array
+                  maxItems: 1024
+                  items: { $ref: "#/components/schemas/CacheScope" }
+                  description: The caches that the scopes belong to. They take their place if too many invalidations fail.
       responses:
         "204": { description: Every later check includes the invalidation. }
         "400": { $ref: "#/components/responses/Problem" }
@@ -1838,6 +1865,13 @@ components:
       description: |
         In a read, `wait` waits up to eight seconds for a turn that was `busy`; 304 then means that the first read stands.
         In a write, the ticket from the read's `Klatch-Turn`, with `;end` if the web request will not save again.
+      schema: { type: string }
+    CacheCheck:
+      name: Klatch-Cache-Check
+      in: header
+      description: |
+        The `epoch` and the `source` of the client's last check of the application caches, separated by a space. If it can,
+        the response then [carries a check](contributing/cache-protocol.md#carried-checks) in the same header.
       schema: { type: string }
     Proof:
       name: Klatch-Proof
@@ -2007,13 +2041,13 @@ components:
       allOf:
         - { $ref: "#/components/schemas/CacheHeader" }
         - type: object
-          description: At most 1,280 KiB of JSON, and 960 KiB of values and tags.
+          description: At most 1,344 KiB of JSON, and 960 KiB of values and tags.
           required: [items]
           properties:
             items:
               type: array
               minItems: 1
-              maxItems: 100
+              maxItems: 500
               items:
                 type: object
                 required: [key]

@@ -29,11 +29,27 @@ func (c Call) checkCaches() error {
 
 // getCached returns values, or lets the client load them.
 func (c Call) getCached() error {
-	var req appcache.GetRequest
+	var req struct {
+		appcache.GetRequest
+		SinceCheck bool `json:"sinceCheck"`
+	}
 	if err := c.readLimitedJSON(&req, appcache.MaxBodyBytes); err != nil {
 		return err
 	}
-	items, err := c.api.Caches.Get(c.Context(), c.tenant.Space, req)
+	if from, carries := c.cachePosition(); carries {
+		check, ok := c.api.Caches.AwaitCarriedCheck(c.Context(), c.tenant.Space, from)
+		if !ok {
+			return c.writeJSON(http.StatusOK, map[string]any{"items": []appcache.Item{}})
+		}
+		c.setCacheCheck(check)
+		req.Position = check.Position
+		if req.SinceCheck {
+			req.Since = &check.Epoch
+		}
+	} else if req.SinceCheck {
+		return problem.BadRequest(`"sinceCheck" needs the header %s, with an epoch and a source.`, cacheCheckHeader)
+	}
+	items, err := c.api.Caches.Get(c.Context(), c.tenant.Space, req.GetRequest)
 	if err != nil {
 		return cacheProblem(err)
 	}
@@ -53,14 +69,21 @@ const encodedValues = 3
 
 // fillCache takes the results of the client's loads.
 func (c Call) fillCache() error {
-	var req appcache.FillRequest
+	var req struct {
+		appcache.FillRequest
+		Version int `json:"version"`
+	}
 	if err := c.readLimitedJSON(&req, appcache.MaxBodyBytes); err != nil {
 		return err
 	}
-	if err := c.api.Caches.Fill(c.Context(), c.tenant.Space, req); err != nil {
+	conflicts, err := c.api.Caches.Fill(c.Context(), c.tenant.Space, req.FillRequest)
+	if err != nil {
 		return cacheProblem(err)
 	}
-	return c.noContent()
+	if req.Version < 2 {
+		return c.noContent()
+	}
+	return c.writeJSON(http.StatusOK, map[string]any{"conflicts": conflicts})
 }
 
 // putCached runs a write, such as a set or an increment.
@@ -78,20 +101,20 @@ func (c Call) putCached() error {
 	if err != nil {
 		return cacheProblem(c.purgeProblem(err))
 	}
+	c.carryCacheCheck()
 	return c.writeJSON(http.StatusOK, reply)
 }
 
 // invalidateCached invalidates keys, tags or whole caches, by their scopes.
 func (c Call) invalidateCached() error {
-	var body struct {
-		Scopes []string `json:"scopes"`
-	}
-	if err := c.readLimitedJSON(&body, appcache.MaxBodyBytes); err != nil {
+	var req appcache.InvalidateRequest
+	if err := c.readLimitedJSON(&req, appcache.MaxBodyBytes); err != nil {
 		return err
 	}
-	if err := c.api.Caches.Invalidate(c.Context(), c.tenant.Space, body.Scopes); err != nil {
+	if err := c.api.Caches.Invalidate(c.Context(), c.tenant.Space, req); err != nil {
 		return cacheProblem(c.purgeProblem(err))
 	}
+	c.carryCacheCheck()
 	return c.noContent()
 }
 

@@ -55,6 +55,7 @@ func (c Call) acquireLock() error {
 	}
 	c.setETag(s.Version())
 	c.SetHeader(lockHeader, token.String())
+	c.carryCacheCheck()
 	return c.writeSession(http.StatusOK, sessionBody{Session: s, lock: token})
 }
 

@@ -132,10 +132,11 @@ func (c Call) getSession() error {
 		defer c.allowWait(actions.MaxWait)()
 		s = c.loadAfterWait(a, load)
 	}
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case s == nil:
+	}
+	c.carryCacheCheck()
+	if s == nil {
 		c.W.WriteHeader(http.StatusNotModified)
 		return nil
 	}

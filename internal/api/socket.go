@@ -32,7 +32,7 @@ func socketRoutes(handler http.Handler, find finder) Routes {
 			},
 			Settable: []string{
 				sessionHeader, weakSessionHeader, proofHeader, "Klatch-After", lockHeader, memberHeader, keyHeader,
-				applicationHeader, rememberHeader, actionHeader, turnHeader,
+				applicationHeader, rememberHeader, actionHeader, turnHeader, cacheCheckHeader,
 				"Accept", "Content-Type", "Prefer", "If-Match", "If-None-Match",
 				"Traceparent", "Tracestate", "X-Request-Id",
 			},

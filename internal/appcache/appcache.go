@@ -4,7 +4,8 @@
 // An application keeps values in its own memory, and validates them as a node validates those of a Go cache: by the
 // generations of package purge. It cannot receive notifications, so it pulls them instead.
 //
-//   - Check returns what has been purged since the epoch that the client knows. Each web request needs one.
+//   - Check returns what has been purged since the epoch that the client knows. Each web request needs one, which
+//     another of its calls can carry (check.go).
 //   - Get asks the owner of a key (see [cluster.Owner]) for its value. If the owner has none, one client gets a lease
 //     to load the value, and the others wait (Nishtala et al., "Scaling Memcache at Facebook", 2013).
 //   - Fill gives the owner that value, unless an invalidation has overtaken the load.
@@ -18,9 +19,7 @@ package appcache
 
 import (
 	"context"
-	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -52,6 +51,7 @@ type Service struct {
 	names names
 	owner *owner
 	moves moves
+	trim  chan struct{} // has an element if the purge logs are too long
 
 	gets   operation[getCall, Item]
 	fills  operation[fillCall, outcome]
@@ -60,7 +60,7 @@ type Service struct {
 
 // New returns a service without any values.
 func New(opts Options) *Service {
-	s := &Service{opts: opts}
+	s := &Service{opts: opts, trim: make(chan struct{}, 1)}
 	s.owner = newOwner(opts.Purges, &s.names, opts.MaxBytes)
 	s.gets = operation[getCall, Item]{s, getMethod, s.owner.get}
 	s.fills = operation[fillCall, outcome]{s, fillMethod, s.owner.fill}
@@ -74,36 +74,6 @@ func Space(tenant string) string { return tenant + proto.ApplicationCaches }
 // IsSpace reports whether space is a result of [Space].
 func IsSpace(space string) bool { return strings.HasSuffix(space, proto.ApplicationCaches) }
 
-// Position says which purges a client knows of.
-type Position struct {
-	// Source names the tenant, and the incarnation of the node, that the epoch comes from. See [Service.continues].
-	Source string `json:"source"`
-	Epoch  uint64 `json:"epoch"`
-}
-
-// source returns the [Position.Source] of a node's epochs.
-func source(tenant string, incarnation uint64) string {
-	return strconv.FormatUint(incarnation, 36) + "." + tenant
-}
-
-// continues reports whether a client's epoch is one of this store's, and if so, catches up with it.
-//
-// An epoch alone does not prove that. If an older copy of the store is put back while no node runs, nobody notices, and
-// the store uses the same epochs again for other purges. But an application may have kept running. So its epoch must
-// come from this node, or from a member that this node knows. Then some node has been running ever since, and a running
-// node detects a rollback.
-func (s *Service) continues(ctx context.Context, tenant string, p Position) (bool, error) {
-	if p.Source != source(tenant, s.opts.Self.Incarnation) {
-		isSource := func(m cluster.Member) bool { return p.Source == source(tenant, m.Incarnation) }
-		if !slices.ContainsFunc(s.members(), isSource) {
-			return false, nil
-		}
-	}
-	ctx, cancel := context.WithTimeout(ctx, storeWait)
-	defer cancel()
-	return s.opts.Purges.CatchUp(ctx, Space(tenant), p.Epoch)
-}
-
 // members returns the members, live or failed, that share this node's store.
 func (s *Service) members() []cluster.Member {
 	all := s.opts.Peers.Members()
@@ -115,79 +85,52 @@ func (s *Service) members() []cluster.Member {
 	return slices.DeleteFunc(all, func(m cluster.Member) bool { return m.Meta.StoreID != storeID })
 }
 
-// CheckRequest asks what has been purged since a position, which is zero in a client's first check.
-type CheckRequest struct {
-	Position
-	Application string `json:"application"`
-	// Hits has the reads that each cache has served from the client's memory since its last report.
-	Hits map[string]uint32 `json:"hits"`
-}
-
-// CheckReply has the client's new position, and the purges that lead there.
-type CheckReply struct {
-	Position
-	Purged   map[string]uint64 `json:"purged,omitempty"`   // the generation of each scope
-	Unstored []string          `json:"unstored,omitempty"` // scopes whose invalidation has failed, and is retried
-	// Everything takes the place of Purged: any value from an earlier epoch may have been purged.
-	Everything bool `json:"everything,omitempty"`
-	// Reset means that the client must drop all of its values and epochs. The new epoch may even be lower.
-	Reset bool `json:"reset,omitempty"`
-}
-
-// Check returns what has been purged. That includes every invalidation that has returned before the call, on any node.
-func (s *Service) Check(ctx context.Context, tenant string, req CheckRequest) (CheckReply, error) {
-	if err := req.validate(); err != nil {
-		return CheckReply{}, err
-	}
-	s.names.checks.Add(1)
-	for cache, hits := range req.Hits {
-		s.names.of(tenant, Name{req.Application, cache}).localHits.Add(uint64(hits))
-	}
-	ctx, cancel := context.WithTimeout(ctx, storeWait)
-	defer cancel()
-	continues, err := s.continues(ctx, tenant, req.Position)
-	if err != nil {
-		return CheckReply{}, fmt.Errorf("check: %w", err)
-	}
-	changes, err := s.opts.Purges.Changes(ctx, Space(tenant), req.Epoch, isNoClaim)
-	if err != nil {
-		return CheckReply{}, fmt.Errorf("check: %w", err)
-	}
-	reply := CheckReply{
-		Position: Position{source(tenant, s.opts.Self.Incarnation), changes.Epoch},
-		Unstored: changes.Unstored, Reset: !continues || changes.AllUnstored,
-	}
-	if !reply.Reset {
-		reply.Purged = changes.Purged
-		reply.Everything = changes.AllPurged
-	}
-	return reply, nil
+// InvalidateRequest purges keys, tags or whole caches.
+type InvalidateRequest struct {
+	Scopes []string `json:"scopes"`
+	// Caches has the scope of each cache that Scopes belong to; see [purge.Invalidation.Covers]. It may be empty.
+	Caches []string `json:"caches"`
 }
 
 // Invalidate purges scopes. Once it has succeeded, every check lists them. If it fails, the nodes retry the purge.
-func (s *Service) Invalidate(ctx context.Context, tenant string, scopes []string) error {
-	if err := validateScopes("scopes", scopes, 1, purge.MaxScopes); err != nil {
+func (s *Service) Invalidate(ctx context.Context, tenant string, req InvalidateRequest) error {
+	if err := req.validate(); err != nil {
 		return err
 	}
-	_, err := s.owner.invalidate(ctx, 0, tenant, scopes)
+	_, err := s.owner.invalidate(ctx, tenant, purge.Invalidation{Scopes: req.Scopes, Covers: req.Caches})
 	return err
 }
 
-// Renew implements purge.Options.Renew. It ignores a space that has no application caches.
+// Renew implements purge.Options.Renew. A compaction invalidates no entry, but the purge logs have grown. Trimming them
+// takes a visit to each entry, so it waits until they have one surplus scope for each. An invalidation thus costs the
+// same, however many values are cached.
 func (s *Service) Renew(space string) {
-	if IsSpace(space) {
-		s.owner.sweep(func(tenant string) bool { return Space(tenant) == space })
+	if IsSpace(space) && s.opts.Purges.LogExcess() > s.owner.size() {
+		select {
+		case s.trim <- struct{}{}:
+		default:
+		}
 	}
 }
 
-// Run ends other nodes' claims as needed, and frees the memory of expired and invalidated values and leases once a
-// minute, until ctx is done.
+// Run ends other nodes' claims and trims the purge logs as needed, until ctx is done. It also frees the memory of
+// expired and invalidated values and leases once a minute.
 func (s *Service) Run(ctx context.Context) {
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 	tasks.Go(func() { s.owner.endRivalClaims(ctx) })
+	tasks.Go(func() {
+		for {
+			select {
+			case <-s.trim:
+				s.opts.Purges.TrimLogs(s.owner.sweep)
+			case <-ctx.Done():
+				return
+			}
+		}
+	})
 	for clock.AwaitTick(ctx, time.Minute) == nil {
-		s.owner.sweep(func(string) bool { return true })
+		s.opts.Purges.TrimLogs(s.owner.sweep)
 		s.names.sweep()
 	}
 }

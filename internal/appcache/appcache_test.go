@@ -163,8 +163,8 @@ func TestCheckResetsEpochsOfUnknownOrigin(t *testing.T) {
 		c.invalidate(0, key)
 		for position, reset := range map[Position]bool{
 			known.Position:              false,
-			{source(tenant, 99), 0}:     true, // a node from before a restore
-			{source("other", 1), 0}:     true,
+			{origin(tenant, 99), 0}:     true, // a node from before a restore
+			{origin("other", 1), 0}:     true,
 			{known.Position.Source, 99}: true, // the store has lost purges
 		} {
 			got, err := c.nodes[1].Check(t.Context(), tenant, CheckRequest{Position: position, Application: "shop"})
@@ -184,7 +184,7 @@ func TestCheckListsFailedInvalidationUntilItIsStored(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *testCluster, key string) {
 		req := CheckRequest{Position: c.begin(0).Position, Application: "shop"}
 		c.store.Inject(writes, func(*fake.Op) error { return store.ErrUnavailable })
-		if err := c.nodes[0].Invalidate(t.Context(), tenant, []string{key}); !errors.Is(err, store.ErrUnavailable) {
+		if err := c.nodes[0].Invalidate(t.Context(), tenant, InvalidateRequest{Scopes: []string{key}}); !errors.Is(err, store.ErrUnavailable) {
 			t.Errorf("Invalidate = %v, want ErrUnavailable", err)
 		}
 		if got, err := c.nodes[0].Check(t.Context(), tenant, req); !slices.Equal(got.Unstored, []string{key}) {
@@ -274,11 +274,12 @@ func TestMalformedRequestsChangeNothing(t *testing.T) {
 			req := r.fillOf(key, "value", nil)
 			change(&req)
 			_, err := node.Put(t.Context(), tenant, PutRequest{FillRequest: req})
-			if !errors.Is(err, ErrInvalid) || !errors.Is(node.Fill(t.Context(), tenant, req), ErrInvalid) {
+			_, fillErr := node.Fill(t.Context(), tenant, req)
+			if !errors.Is(err, ErrInvalid) || !errors.Is(fillErr, ErrInvalid) {
 				t.Errorf("%s: got %v, want ErrInvalid from Put and Fill", name, err)
 			}
 		}
-		if err := node.Invalidate(t.Context(), tenant, []string{""}); !errors.Is(err, ErrInvalid) {
+		if err := node.Invalidate(t.Context(), tenant, InvalidateRequest{Scopes: []string{""}}); !errors.Is(err, ErrInvalid) {
 			t.Errorf("Invalidate of the empty scope = %v, want ErrInvalid", err)
 		}
 		if n := c.store.Calls(writes); n != 0 {

@@ -131,9 +131,13 @@ func (e *entry) purgedByOther(epoch uint64) {
 	e.Fence = max(e.Fence, epoch)
 }
 
-// lend counts a read, and reports whether the client may keep the value. It always may if it insists.
+// lend counts a read, and reports whether the client may keep the value. It may if it insists, which only a client
+// does that gets no integers.
 func (e *entry) lend(insists bool) bool {
 	e.Score = min(e.Score+1, maxScore)
+	if e.value.integer != nil && !e.value.filled {
+		return false // it may be a counter that the application reads more often than it counts
+	}
 	if insists || e.value.filled || e.Score >= lendScore {
 		e.lent = true
 	}

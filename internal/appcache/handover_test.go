@@ -59,12 +59,20 @@ func TestHandoverKeepsWrittenValuesAndResults(t *testing.T) {
 	}
 }
 
+func TestHandoverKeepsLoadedCounter(t *testing.T) {
+	onCluster(t, func(_ *testing.T, c *testCluster, key string) {
+		c.begin(0).fill(key, "5")
+		c.nodes[2].leave()
+		c.begin(0).write(Incr, key, "1", "6")
+	})
+}
+
 func TestHandoverKeepsResultsOfKeyWithLoadedValue(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *testCluster, key string) {
 		r := c.begin(0)
 		abandoned := putOf(r.Header, Incr, itemOf(key, "1"))
 		r.send(abandoned)
-		r.fill(key, "5")
+		r.fill(key, "loaded")
 		c.nodes[2].leave()
 		c.begin(0).write(Set, key, "7", "stored")
 		if got := r.send(abandoned); got != "missing" {

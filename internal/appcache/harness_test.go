@@ -88,11 +88,14 @@ func (c *testCluster) add() *testNode {
 	})
 	engine := record.New(record.Options{Store: own, Publisher: bus{node: n}, InSync: c.inSync})
 	renew := func(space string, _ uint64) { n.Renew(space) }
-	purges := purge.New(engine, purge.Options{MaxGenerations: c.maxGenerations, Logged: IsSpace, Renew: renew})
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	self := proto.Sender{Node: strconv.Itoa(len(c.nodes)), Incarnation: uint64(len(c.nodes) + 1)}
+	purges := purge.New(engine, purge.Options{
+		MaxGenerations: c.maxGenerations, Logged: IsSpace, Renew: renew, Peers: n, Node: self.Node,
+	})
+	purges.Register(n.mux)
 	n.Service = New(Options{Self: self, Peers: n, Purges: purges, MaxBytes: c.maxBytes})
 	n.Register(n.mux)
 	c.nodes = append(c.nodes, n)
@@ -194,7 +197,8 @@ func (n *testNode) Members() (members []cluster.Member) {
 	now, fault := time.Now(), n.c.fault
 	for _, peer := range n.c.nodes {
 		m := cluster.Member{
-			Name: peer.opts.Self.Node, Incarnation: peer.opts.Self.Incarnation, Meta: proto.NodeMeta{HTTP: "address"},
+			Name: peer.opts.Self.Node, Incarnation: peer.opts.Self.Incarnation,
+			Meta:  proto.NodeMeta{HTTP: "address", StoreID: "store"},
 			Alive: !peer.stopped && (!fault.separates(n, peer) || now.Before(fault.detected)),
 		}
 		for _, change := range peer.states {
@@ -284,7 +288,7 @@ func (c *testCluster) ownedBy(node int) string {
 
 func (c *testCluster) invalidate(node int, scopes ...string) {
 	c.t.Helper()
-	if err := c.nodes[node].Invalidate(c.t.Context(), tenant, scopes); err != nil {
+	if err := c.nodes[node].Invalidate(c.t.Context(), tenant, InvalidateRequest{Scopes: scopes}); err != nil {
 		c.t.Error(err)
 	}
 }
@@ -373,7 +377,7 @@ func (r request) fillOf(key, value string, tags []string) FillRequest {
 
 func (r request) fill(key, value string, tags ...string) {
 	r.t.Helper()
-	if err := r.node.Fill(r.t.Context(), tenant, r.fillOf(key, value, tags)); err != nil {
+	if _, err := r.node.Fill(r.t.Context(), tenant, r.fillOf(key, value, tags)); err != nil {
 		r.t.Error(err)
 	}
 }

@@ -141,7 +141,7 @@ func (p *process) load(key string) {
 		p.kept[key] = keptValue{load.value, p.since}
 	}
 	req := FillRequest{p.header(), []Fill{itemOf(key, load.value, tagOf(key))}}
-	_, _ = attempt(p, func(ctx context.Context, s *Service) (any, error) { return nil, s.Fill(ctx, tenant, req) })
+	_, _ = attempt(p, func(ctx context.Context, s *Service) (any, error) { return s.Fill(ctx, tenant, req) })
 }
 
 // work takes the time of a load, which is mostly short.
@@ -202,7 +202,7 @@ func (p *process) abandon(put func(context.Context, *Service) (PutReply, error))
 func (p *process) invalidate(keys []string, scopes ...string) {
 	start := time.Now()
 	_, err := attempt(p, func(ctx context.Context, s *Service) (any, error) {
-		return nil, s.Invalidate(ctx, tenant, scopes)
+		return nil, s.Invalidate(ctx, tenant, InvalidateRequest{Scopes: scopes})
 	})
 	for _, key := range keys {
 		e := event{op: "invalidate", key: key, start: start}

@@ -97,7 +97,7 @@ func isolateOwner(h *history, random *rand.Rand) {
 	if floodsBefore {
 		c.flood(owner)
 		for _, n := range others {
-			_ = n.Invalidate(h.t.Context(), tenant, []string{teaTag})
+			_ = n.Invalidate(h.t.Context(), tenant, InvalidateRequest{Scopes: []string{teaTag}})
 		}
 	}
 	defer c.isolate(owner, false, between(random, 0, time.Second))()
@@ -109,7 +109,7 @@ func isolateOwner(h *history, random *rand.Rand) {
 
 // flood makes a node purge more scopes than the nodes remember.
 func (c *testCluster) flood(n *testNode) {
-	for range 20 {
+	for range 60 {
 		var scopes []string
 		for range 10 {
 			scopes = append(scopes, keyScope(rand.Int()))

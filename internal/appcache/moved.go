@@ -16,6 +16,7 @@ type movedEntry struct {
 	Cache  string // its scope
 	Item   Fill   // the key, and its value if it has one
 	Loaded bool
+	Filled bool
 }
 
 // arrival is a pull in progress, at the new owner.
@@ -71,11 +72,15 @@ func (o *owner) awaitArrivals(ctx context.Context, tenant string, keys []string)
 	return ctx.Err()
 }
 
-// keysToMove returns the selected keys whose entries are worth sending. A filled value can be loaded again, and would
-// only hold up the calls that wait for the handover. But the results of its key's writes must move.
+// isWorthMoving reports whether v should go to its key's next owner. A filled value can be loaded again, and would only
+// hold up the calls that wait for the handover. But an integer may be the start of a counter, which its next increment
+// must find.
+func (v *value) isWorthMoving() bool { return !v.filled || v.integer != nil }
+
+// keysToMove returns the selected keys whose entries are worth sending. The results of writes always are.
 func (o *owner) keysToMove(selected func(key string) bool) (keys []entryKey) {
 	visit(&o.mu, o.entries, func(key entryKey, e *entry) {
-		if (e.value == nil || !e.value.filled || len(e.Results) > 0) && selected(key.key) {
+		if (e.value == nil || e.value.isWorthMoving() || len(e.Results) > 0) && selected(key.key) {
 			keys = append(keys, key)
 		}
 	})
@@ -97,8 +102,9 @@ func (o *owner) release(keys []entryKey) (moved []movedEntry, rest []entryKey) {
 			return moved, keys[i:]
 		}
 		m := movedEntry{Tenant: key.tenant, Past: e.past, Item: Fill{Key: key.key}}
-		if v := e.value; v != nil && !v.filled {
-			m.Name, m.Cache, m.Loaded = v.figures.name, v.scopes[0], v.loaded
+		if v := e.value; v != nil && v.isWorthMoving() {
+			m.Name, m.Cache = v.figures.name, v.scopes[0]
+			m.Loaded, m.Filled = v.loaded, v.filled
 			m.Item = Fill{
 				Key: key.key, Value: v.data, Integer: v.integer, Digest: v.digest, Tags: v.scopes[1:],
 				TTL: v.expires.Sub(now).Milliseconds(),
@@ -141,7 +147,7 @@ func (o *owner) adopt(m movedEntry, now time.Time) {
 		e = &entry{past: m.Past}
 		if m.Item.hasResult() {
 			v := newValue(m.Item, m.Cache, o.names.of(m.Tenant, m.Name), now)
-			v.loaded = m.Loaded
+			v.loaded, v.filled = m.Loaded, m.Filled
 			e.setValue(v)
 		}
 	}

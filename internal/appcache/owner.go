@@ -114,22 +114,20 @@ func (o *owner) survives(tenant string, since *uint64, scopes ...string) bool {
 	return alive
 }
 
-// invalidate purges scopes. timeout is as in [purge.Register.InvalidateWithin].
-func (o *owner) invalidate(
-	ctx context.Context, timeout time.Duration, tenant string, scopes []string,
-) (purge.Receipt, error) {
-	receipt, err := o.purges.InvalidateWithin(ctx, timeout, Space(tenant), scopes...)
+// invalidate is [purge.Register.InvalidateWith] for a tenant's application caches.
+func (o *owner) invalidate(ctx context.Context, tenant string, inv purge.Invalidation) (purge.Receipt, error) {
+	receipt, err := o.purges.InvalidateWith(ctx, Space(tenant), inv)
 	if err != nil && errors.Is(err, ctx.Err()) {
 		err = fmt.Errorf("%w: %w", store.ErrAmbiguous, err)
 	}
 	return receipt, err
 }
 
-// sweep applies the known purges to the entries and leases of the selected tenants, and deletes those that are useless.
-func (o *owner) sweep(selected func(tenant string) bool) {
+// sweep applies the known purges to all entries and leases, and deletes those that are useless.
+func (o *owner) sweep() {
 	now := time.Now()
 	visit(&o.mu, o.entries, func(key entryKey, e *entry) {
-		if !selected(key.tenant) || o.purging[key] != nil {
+		if o.purging[key] != nil {
 			return
 		}
 		o.update(key, e, now)
@@ -140,11 +138,7 @@ func (o *owner) sweep(selected func(tenant string) bool) {
 			o.entries.remove(key)
 		}
 	})
-	visit(&o.mu, o.leases, func(key entryKey, _ *lease) {
-		if selected(key.tenant) {
-			o.findLease(key, now)
-		}
-	})
+	visit(&o.mu, o.leases, func(key entryKey, _ *lease) { o.findLease(key, now) })
 }
 
 func (o *owner) removeTenant(tenant string) {
@@ -159,6 +153,13 @@ func (o *owner) removeTenant(tenant string) {
 			o.endLease(key)
 		}
 	})
+}
+
+// size returns the number of entries.
+func (o *owner) size() int {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return len(o.entries.elements)
 }
 
 // bytes returns the approximate memory of all entries and leases.

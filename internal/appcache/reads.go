@@ -14,7 +14,7 @@ const (
 	// maxWait is how long one get waits for another client's load, and how long for a write or a handover.
 	maxWait = time.Second
 	// maxReplyBytes is the size beyond which a reply leaves its remaining values for the client's next get.
-	maxReplyBytes = 200 << 10
+	maxReplyBytes = 700 << 10
 )
 
 // unknown is the reply for a key whose value cannot be determined. An owner may well have one, and may replace it
@@ -174,7 +174,9 @@ type outcome uint8
 const (
 	dropped outcome = iota
 	accepted
-	conflicting // the owner has another value, so a caller with a fillCall.Cause invalidates the key
+	// conflicting means that the owner has another value, which the client should use instead. A caller with a
+	// fillCall.Cause invalidates the key.
+	conflicting
 )
 
 // fill serves fillMethod.
@@ -186,7 +188,7 @@ func (o *owner) fill(ctx context.Context, c fillCall) ([]outcome, error) {
 	outcomes := make([]outcome, len(c.Request.Items))
 	for i, item := range c.Request.Items {
 		v := newValue(item, cache, figures, time.Now())
-		outcomes[i] = o.take(entryKey{c.Tenant, item.Key}, c.Request.Since, v)
+		outcomes[i] = o.take(entryKey{c.Tenant, item.Key}, &c, v)
 	}
 	return outcomes, nil
 }
@@ -203,8 +205,8 @@ func newValue(item Fill, cache string, figures *figures, now time.Time) *value {
 }
 
 // take stores the result of a load, if it is valid and the first. v is nil if the load has failed.
-func (o *owner) take(key entryKey, since *uint64, v *value) outcome {
-	now := time.Now()
+func (o *owner) take(key entryKey, c *fillCall, v *value) outcome {
+	now, since := time.Now(), c.Request.Since
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	// A load from before an invalidation must not end the lease of one that began after it.
@@ -228,7 +230,10 @@ func (o *owner) take(key entryKey, since *uint64, v *value) outcome {
 	case e.value == nil:
 		v.figures.stored.Add(1)
 	case !e.value.equals(v):
-		e.claim = claim{} // the client keeps its own value
+		e.claim = claim{} // the client keeps its own value, at least until it has the reply
+		if !e.value.isShared() && c.Cause == 0 {
+			return dropped // the client could not get the other value
+		}
 		return conflicting
 	case !e.value.filled || v.expires.Before(e.value.expires):
 		return accepted

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"hash/fnv"
+	"slices"
 	"time"
 
 	"klatch/cluster"
@@ -68,7 +69,7 @@ func (o *owner) write(ctx context.Context, c writeCall) ([]written, error) {
 			scopes = append(scopes, claimScope(s.key.key))
 		}
 	}
-	receipt, err := o.invalidate(ctx, c.Request.storeTimeout(), c.Tenant, scopes)
+	receipt, err := o.invalidate(ctx, c.Tenant, c.Request.invalidation(scopes))
 	if err == nil {
 		err = o.catchUp(ctx, c.Tenant, receipt.Epoch) // a peer may have stored the purge for this node
 	}
@@ -132,13 +133,12 @@ func (o *owner) decide(c *writeCall, replies []written, pending *pendingPurge) (
 	if req.Op != endClaim {
 		figures = o.names.of(c.Tenant, req.Name)
 	}
-	for _, item := range req.Items {
-		// The retry of that purge would remove the new value, so that two clients could both add a lock.
-		if req.Op.needsOwner() && o.purges.History(Space(c.Tenant), item.Key).Unstored {
-			return nil, fmt.Errorf("%w: an invalidation of the key is not stored yet", store.ErrUnavailable)
-		}
-	}
 	cache := req.Scope()
+	// The retry of such a purge would remove the new value, so that two clients could both add a lock.
+	isUnstored := func(scope string) bool { return o.purges.History(Space(c.Tenant), scope).Unstored }
+	if req.Op.needsOwner() && slices.ContainsFunc(append(c.keys(), cache), isUnstored) {
+		return nil, fmt.Errorf("%w: an invalidation of the key is not stored yet", store.ErrUnavailable)
+	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for i, item := range req.Items {

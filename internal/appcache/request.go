@@ -10,18 +10,22 @@ import (
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"klatch/internal/purge"
 )
 
 // The limits of a request.
 const (
-	MaxNameBytes  = 128       // of an application or a cache
-	MaxKeys       = 100       // in a get, a fill or a put; also the caches in a check's Hits
+	MaxNameBytes = 128 // of an application or a cache
+	// MaxKeys limits the keys of a get, a fill or a put, and the caches in a check's Hits. A put purges two scopes for
+	// each key, and they must fit into one write.
+	MaxKeys       = 500
 	MaxTags       = 256       // of one value
 	MaxValueBytes = 901 << 10 // 900 KiB, and room for a client's signature
 	// maxItemsBytes limits all values and tags of a request, so that it fits into one call to a peer.
 	maxItemsBytes = 960 << 10
-	// MaxBodyBytes limits a request's JSON, in which the values are base64.
-	MaxBodyBytes = maxItemsBytes * 4 / 3
+	// MaxBodyBytes limits a request's JSON, in which the values are base64, and each item has some other fields.
+	MaxBodyBytes = maxItemsBytes*4/3 + 64<<10
 )
 
 // ErrInvalid reports a malformed request, which has changed nothing.
@@ -92,6 +96,13 @@ func (r CheckRequest) validate() error {
 		}
 	}
 	return validateName("application", r.Application)
+}
+
+func (r InvalidateRequest) validate() error {
+	if err := validateScopes("scopes", r.Scopes, 1, purge.MaxScopes); err != nil {
+		return err
+	}
+	return validateScopes("caches", r.Caches, 0, purge.MaxScopes)
 }
 
 // Header is the common part of a get, a fill and a put.

@@ -121,21 +121,29 @@ func (s *Service) Get(ctx context.Context, tenant string, req GetRequest) ([]Ite
 	return items, nil
 }
 
-// Fill passes the results of loads to the owners of their keys. An owner drops a value that has been invalidated.
-func (s *Service) Fill(ctx context.Context, tenant string, req FillRequest) error {
+// Fill passes the results of loads to the owners of their keys. An owner drops a value that has been invalidated. Fill
+// returns the keys for which the owners have other values.
+func (s *Service) Fill(ctx context.Context, tenant string, req FillRequest) (conflicts []string, _ error) {
 	if err := req.validate(); err != nil {
-		return err
+		return nil, err
 	}
 	continues, err := s.continues(ctx, tenant, req.Position)
 	if err != nil {
-		return fmt.Errorf("fill: %w", err)
+		return nil, fmt.Errorf("fill: %w", err)
 	}
+	outcomes := make([]outcome, len(req.Items))
 	if continues && req.Since != nil {
 		ctx, cancel := context.WithTimeout(ctx, routeTimeout)
 		defer cancel()
-		s.fills.sendOrFailOver(ctx, fillCall{Tenant: tenant, Request: req}, make([]outcome, len(req.Items)))
+		s.fills.sendOrFailOver(ctx, fillCall{Tenant: tenant, Request: req}, outcomes)
 	}
-	return nil
+	conflicts = []string{}
+	for i, item := range req.Items {
+		if outcomes[i] == conflicting {
+			conflicts = append(conflicts, item.Key)
+		}
+	}
+	return conflicts, nil
 }
 
 // assignment has, for some nodes, the indexes of their keys in a call.

@@ -40,7 +40,8 @@ func (f *figures) countReads(items []Item) {
 
 // names holds the figures of the caches that clients have used. The zero value is ready to use.
 type names struct {
-	checks atomic.Uint64
+	checks            atomic.Uint64
+	refetches, resets atomic.Uint64 // the checks with CheckReply.Everything, and with CheckReply.Reset
 
 	mu       sync.Mutex // guards byTenant
 	byTenant map[string]map[Name]*figures
@@ -141,6 +142,10 @@ func (s *Service) Bytes() uint64 { return s.owner.bytes() }
 func (s *Service) WriteMetrics(out metrics.Writer) {
 	out.Counter("klatch_application_cache_checks_total",
 		"Calls that ask what has been invalidated in the application caches.", s.names.checks.Load())
+	out.Counters("klatch_application_cache_flushes_total",
+		"Checks after which a process drops all of its values, by kind: refetch (too much has been invalidated to "+
+			"list it) or reset (the store is another one, or has gone back).",
+		"kind", metrics.Counts{"refetch": s.names.refetches.Load(), "reset": s.names.resets.Load()})
 	for name, all := range s.names.byLabel() {
 		reads, fills := metrics.Counts{}, metrics.Counts{}
 		var entries, bytes int64

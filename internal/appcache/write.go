@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"klatch/internal/purge"
 )
 
 // This file has a put as its client sees it. register.go runs it at the owner.
@@ -157,7 +159,7 @@ func (s *Service) Put(ctx context.Context, tenant string, req PutRequest) (PutRe
 		}
 	}
 	if len(unwritten) > 0 {
-		receipt, err := s.owner.invalidate(ctx, req.storeTimeout(), tenant, unwritten)
+		receipt, err := s.owner.invalidate(ctx, tenant, req.invalidation(unwritten))
 		if err != nil && !req.AfterMiss { // the nodes retry it in any case
 			return PutReply{}, err
 		}
@@ -197,10 +199,12 @@ func (op Op) statusOfInvalidation() WriteStatus {
 	return Dropped
 }
 
-// storeTimeout returns the timeout for [purge.Register.InvalidateWithin].
-func (r PutRequest) storeTimeout() time.Duration {
+// invalidation returns the purge of some of the write's scopes.
+func (r PutRequest) invalidation(scopes []string) purge.Invalidation {
+	// Nobody waits for the end of a claim, so it may be lost. It has no cache, and so its cover names no value.
+	inv := purge.Invalidation{Scopes: scopes, Covers: []string{r.Scope()}}
 	if r.AfterMiss {
-		return afterMissTimeout
+		inv.Timeout = afterMissTimeout
 	}
-	return 0
+	return inv
 }

@@ -149,16 +149,25 @@ func TestHotCounterAndEqualSetsSkipTheStore(t *testing.T) {
 			}
 		}
 		wantWrites(1)
-		for c.begin(0).item(key, false).Private {
-			continue
+		for range 100 {
+			if !c.begin(0).item(key, false).Private {
+				t.Fatal("a counter is lent, want it to stay private however often it is read")
+			}
+		}
+		c.begin(0).write(Set, key, "text", "stored")
+		for range maxScore - minScore {
+			c.begin(0).want(key, "text")
+		}
+		if c.begin(0).item(key, false).Private {
+			t.Fatal("a text that is only read is private, want it to be lent")
 		}
 		for range 100 {
 			time.Sleep(30 * time.Second)
-			c.begin(1).write(Set, key, "99", "stored")
-			c.begin(2).want(key, "99")
+			c.begin(1).write(Set, key, "text", "stored")
+			c.begin(2).want(key, "text")
 		}
 		wantWrites(1)
-		c.begin(1).write(Incr, key, "1", "100")
+		c.begin(1).write(Set, key, "other", "stored")
 		wantWrites(2)
 	})
 }

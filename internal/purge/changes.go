@@ -2,83 +2,14 @@ package purge
 
 import (
 	"context"
+	"maps"
 	"slices"
-	"sort"
 
 	"klatch/proto"
 )
 
 // This file serves the objects of other processes, which receive no notifications. Such a process asks what has been
-// purged since the epoch that it knows. So that the reply costs no more than its length, the node keeps a *log* of
-// each tenant that Options.Logged selects: its recent generations, in the order of their epochs.
-
-// loggedCompactions is the length of a log, in multiples of Options.MaxGenerations. A log thus reaches further back
-// than the store's record, and still covers a slow fetch that a compaction has overtaken.
-const loggedCompactions = 4
-
-// log has the last generation of each scope that was purged after the epoch from, and some earlier ones.
-type log struct {
-	limit   int // of the length; zero if the tenant keeps no log
-	from    uint64
-	entries []logEntry
-	last    map[string]uint64 // the highest epoch of each scope in entries
-}
-
-type logEntry struct {
-	scope string
-	epoch uint64
-}
-
-// add appends the generations of a record that this node has not seen. known and floor are those of the tenant before
-// it merges the record.
-func (l *log) add(record proto.PurgeRecord, known, floor uint64) {
-	if l.limit == 0 {
-		return
-	}
-	// A higher floor usually comes from a compaction of generations that the log already has. But the log must start
-	// again after a purge of the whole tenant, or if generations were compacted before this node had seen them.
-	if record.Floor > floor && (record.Floor > known || record.Floor == record.Epoch) {
-		l.from = max(record.Floor, known)
-		l.entries = nil
-		clear(l.last)
-	}
-	for _, g := range record.Generations {
-		if g.Epoch > known {
-			l.entries = append(l.entries, logEntry{g.Scope, g.Epoch})
-			l.last[g.Scope] = g.Epoch
-		}
-	}
-	if excess := len(l.entries) - l.limit; excess > 0 {
-		for _, e := range l.entries[:excess] {
-			if l.last[e.scope] == e.epoch {
-				delete(l.last, e.scope)
-			}
-		}
-		l.from = l.entries[excess-1].epoch
-		l.entries = l.entries[excess:]
-	}
-}
-
-// covers reports whether the log has all purges after epoch.
-func (l *log) covers(epoch uint64) bool { return l.limit > 0 && epoch >= l.from }
-
-// purgedAfter returns the generations above epoch of the wanted scopes, unless there are more than MaxScopes.
-func (l *log) purgedAfter(epoch uint64, wanted func(string) bool) (purged map[string]uint64, tooMany bool) {
-	first := sort.Search(len(l.entries), func(i int) bool { return l.entries[i].epoch > epoch })
-	for _, e := range l.entries[first:] {
-		if !wanted(e.scope) {
-			continue
-		}
-		if purged == nil {
-			purged = map[string]uint64{}
-		}
-		purged[e.scope] = e.epoch
-		if len(purged) > MaxScopes {
-			return nil, true
-		}
-	}
-	return purged, false
-}
+// purged since the epoch that it knows. The tenant's log (log.go) lets the reply cost no more than its length.
 
 // CatchUp reads the store unless this node has seen epoch there. That epoch comes from another node, which may have
 // received a purge earlier. CatchUp returns false if the store has not reached it: the epoch is then bogus, or the
@@ -97,42 +28,67 @@ func (r *Register) CatchUp(ctx context.Context, tenant string, epoch uint64) (bo
 	return true, nil
 }
 
+// Query selects the purges after an epoch.
+type Query struct {
+	Since  uint64
+	Limit  int                     // of the purged scopes
+	Wanted func(scope string) bool // selects the scopes to list
+}
+
 // Changes is what has been purged between two epochs.
 type Changes struct {
-	Epoch    uint64            // the later one
-	Purged   map[string]uint64 // the last generation of each scope
-	Unstored []string          // the scopes whose purge has failed, and has no generation yet
+	Epoch   uint64            // the later one
+	Witness string            // of that epoch, for [Register.Witnessed]; empty if there is none
+	Purged  map[string]uint64 // the last generation of each scope
+	// Unstored has the scopes whose purge has failed, and has no generation yet. Beyond MaxScopes, some of them are
+	// replaced with their [Invalidation.Covers].
+	Unstored []string
 	// AllPurged and AllUnstored take the place of those lists if the scopes are unknown or too many.
 	AllPurged, AllUnstored bool
 }
 
-// Changes returns what has been purged between since and the [Register.Current] epoch, up to MaxScopes of each kind. It
-// lists only the scopes for which wanted returns true.
-func (r *Register) Changes(
-	ctx context.Context, tenant string, since uint64, wanted func(string) bool,
-) (Changes, error) {
+// Changes returns what has been purged up to the [Register.Current] epoch.
+func (r *Register) Changes(ctx context.Context, tenant string, q Query) (Changes, error) {
 	if _, err := r.Current(ctx, tenant); err != nil {
 		return Changes{}, err
 	}
 	t := r.tenant(tenant)
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	changes := Changes{Epoch: t.epoch, AllPurged: true}
-	if t.log.covers(since) {
-		changes.Purged, changes.AllPurged = t.log.purgedAfter(since, wanted)
+	return t.changes(q), nil
+}
+
+// KnownChanges is like [Register.Changes], but returns false where that would read the store.
+func (r *Register) KnownChanges(tenant string, q Query) (_ Changes, current bool) {
+	t := r.tenant(tenant)
+	if !r.upToDate(t.view.Load().readAt, r.engine.Now()) {
+		return Changes{}, false
 	}
-	for scope := range t.unstored {
-		if scope == whole || len(changes.Unstored) > MaxScopes {
-			break
-		}
-		if wanted(scope) {
-			changes.Unstored = append(changes.Unstored, scope)
-		}
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	if len(t.announced) > 0 {
+		return Changes{}, false
 	}
-	if t.unstored[whole] != nil || len(changes.Unstored) > MaxScopes {
-		changes.Unstored, changes.AllUnstored = nil, true
+	return t.changes(q), true
+}
+
+// changes returns the changes up to the highest epoch that this node has seen in the store. The caller holds t.mu.
+func (t *tenant) changes(q Query) Changes {
+	changes := Changes{Epoch: t.epoch, Witness: t.witness(), AllPurged: true}
+	if t.log.covers(q.Since) {
+		changes.Purged, changes.AllPurged = t.log.purgedAfter(q)
 	}
-	return changes, nil
+	if len(t.unstored) == 0 {
+		return changes
+	}
+	unstored := t.listedUnstored()
+	if unstored[whole] != nil {
+		changes.AllUnstored = true
+	} else {
+		unwanted := func(scope string) bool { return !q.Wanted(scope) }
+		changes.Unstored = slices.DeleteFunc(slices.Collect(maps.Keys(unstored)), unwanted)
+	}
+	return changes
 }
 
 // History is what a node knows about the purges of one scope, in a tenant that Options.Logged selects.
@@ -185,7 +141,7 @@ func (r *Register) Advance(tenant string, epoch uint64, scopes ...string) (_ uin
 func (t *tenant) previous(head proto.PurgeRecord, scopes []string) map[string]uint64 {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	if t.log.limit == 0 {
+	if !t.logged {
 		return nil
 	}
 	previous := make(map[string]uint64, len(scopes))

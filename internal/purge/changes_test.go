@@ -50,7 +50,8 @@ func TestLogAgreesWithHistory(t *testing.T) {
 			for i, scope := range history[since:] {
 				want[scope] = uint64(since + i + 1)
 			}
-			got, err := r.Changes(t.Context(), shop, uint64(since), func(string) bool { return true })
+			r.TrimLogs(func() {})
+			got, err := r.Changes(t.Context(), shop, Query{uint64(since), MaxScopes, func(string) bool { return true }})
 			if err != nil || got.Epoch != receipt.Epoch || (!got.AllPurged && !maps.Equal(got.Purged, want)) {
 				t.Fatalf("seed %d: Changes(%d) = %+v, %v, want %v", seed, since, got, err, want)
 			}

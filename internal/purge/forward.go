@@ -28,11 +28,13 @@ var writeMethod = cluster.Method[writeRequest, outcome]{
 type writeRequest struct {
 	Tenant string
 	Scopes []string
+	Covers []string // only for takeOverMethod
 }
 
 // Register adds the RPC handlers of r to mux.
 func (r *Register) Register(mux *cluster.Mux) {
 	cluster.Handle(mux, takeOverMethod, r.takeOver)
+	cluster.Handle(mux, catchUpMethod, r.serveCatchUp)
 	cluster.Handle(mux, writeMethod, func(ctx context.Context, req writeRequest) (outcome, error) {
 		if err := cluster.Detach(ctx); err != nil {
 			return outcome{}, err
@@ -104,7 +106,7 @@ func (r *Register) forward(owner string, t *tenant, scopes []string) (_ outcome,
 	ctx, cancel := context.WithTimeout(r.life, forwardTimeout)
 	defer cancel()
 	used := max(t.known(), r.floor.Load()) // the owner reuses one of these epochs if it is unaware of a rollback
-	written, err := cluster.Call(ctx, r.opts.Peers, owner, writeMethod, writeRequest{t.name, scopes})
+	written, err := cluster.Call(ctx, r.opts.Peers, owner, writeMethod, writeRequest{Tenant: t.name, Scopes: scopes})
 	if err != nil || written.Epoch <= used {
 		return outcome{}, false
 	}

@@ -48,7 +48,7 @@ type request struct {
 	forwarded bool // by a peer, which announces the purge itself
 	paced     bool
 	waits     bool          // for room in the queue
-	timeout   time.Duration // see Register.InvalidateWithin; zero for none
+	timeout   time.Duration // see Invalidation.Timeout
 	stored    atomic.Bool   // only the peers' confirmations are outstanding
 
 	outcome     outcome // set before Finish, like unconfirmed
@@ -77,22 +77,30 @@ func (r *Register) PurgePaced(ctx context.Context, tenant string, scopes ...stri
 // Unlike [Register.Purge], it waits for room in the queue. If the purge is not stored, Invalidate returns the error,
 // and has the purge retried; see retry.go. The receipt is that of the last MaxScopes scopes.
 func (r *Register) Invalidate(ctx context.Context, tenant string, scopes ...string) (Receipt, error) {
-	return r.InvalidateWithin(ctx, 0, tenant, scopes...)
+	return r.InvalidateWith(ctx, tenant, Invalidation{Scopes: scopes})
 }
 
-// InvalidateWithin is like [Register.Invalidate], but fails with store.ErrAmbiguous unless each write is stored within
-// timeout. Zero means no limit. The wait for the other nodes does not count.
-func (r *Register) InvalidateWithin(
-	ctx context.Context, timeout time.Duration, tenant string, scopes ...string,
-) (receipt Receipt, err error) {
+// Invalidation is the argument of [Register.InvalidateWith].
+type Invalidation struct {
+	Scopes []string
+	// Covers are a few wider scopes, such that each object in Scopes is in one of them. If too many purges have failed,
+	// they take the place of Scopes. Default: the whole tenant does.
+	Covers []string
+	// Timeout makes the call fail with store.ErrAmbiguous unless each write is stored in time. The wait for the other
+	// nodes does not count. Default: no limit.
+	Timeout time.Duration
+}
+
+// InvalidateWith is like [Register.Invalidate], with options.
+func (r *Register) InvalidateWith(ctx context.Context, tenant string, inv Invalidation) (receipt Receipt, err error) {
 	confirmed := true
-	for chunk := range slices.Chunk(scopes, MaxScopes) {
-		receipt, err = r.purge(ctx, tenant, &request{scopes: chunk, waits: true, timeout: timeout})
+	for chunk := range slices.Chunk(inv.Scopes, MaxScopes) {
+		receipt, err = r.purge(ctx, tenant, &request{scopes: chunk, waits: true, timeout: inv.Timeout})
 		if errors.Is(err, ErrInvalid) {
 			return Receipt{}, err
 		}
 		if err != nil {
-			r.purgeLater(tenant, scopes)
+			r.purgeLater(tenant, inv)
 			return Receipt{}, err
 		}
 		confirmed = confirmed && len(receipt.Unconfirmed) == 0
@@ -252,7 +260,7 @@ func (r *Register) write(t *tenant, scopes []string, yield func() bool) (outcome
 		}
 		before = old
 		previous = t.previous(old, scopes)
-		return &record.Write[proto.PurgeRecord]{Value: r.nextHead(old, t, scopes)}, nil
+		return &record.Write[proto.PurgeRecord]{Value: r.nextHead(old, t, r.marked(t, scopes))}, nil
 	}
 	next, err := record.Update(ctx, levels{r.records, r, t}, proto.PurgesKey(t.name), update)
 	if err != nil {

@@ -30,7 +30,8 @@ type Options struct {
 	// epoch, even unpurged ones, so Renew should advance the tenant's valid objects to epoch. Default: those objects
 	// are refetched.
 	Renew func(tenant string, epoch uint64)
-	// Logged selects the tenants for which [Register.Changes] lists scopes. Default: none.
+	// Logged selects the tenants for which [Register.Changes] lists scopes. Its user must call [Register.TrimLogs] now
+	// and then. Default: none.
 	Logged func(tenant string) bool
 	// Peers lets this node, named Node, forward purges to avoid write conflicts, and hand over those that have failed.
 	// The peers must have called [Register.Register]. Default: each node writes all of its own purges.
@@ -60,6 +61,7 @@ type Register struct {
 	records record.Uncached[proto.PurgeRecord]
 	barrier atomic.Pointer[time.Time]
 	floor   atomic.Uint64 // see PurgeBefore
+	mark    string        // see witness.go
 	stats   counters
 
 	life   context.Context // canceled by Close
@@ -82,6 +84,7 @@ func New(engine *record.Engine, opts Options) *Register {
 	opts.MaxGenerations = cmp.Or(opts.MaxGenerations, 4096)
 	r := &Register{opts: opts, engine: engine, tenants: map[string]*tenant{}, failing: map[string]bool{}}
 	r.records = record.Uncached[proto.PurgeRecord]{Store: engine.Store, Decode: proto.DecodePurgeRecord, Corrupt: r.all}
+	r.mark = newMark()
 	r.life, r.cancel = context.WithCancel(context.Background())
 	return r
 }
@@ -301,6 +304,7 @@ func (r *Register) tenant(name string) *tenant {
 		t = &tenant{name: name, scopes: map[string]uint64{}, announced: map[string]announced{}}
 		t.queue = batch.New[*request](batch.Options{Capacity: maxWaiting, NotApplied: ErrBusy})
 		if r.opts.Logged != nil && r.opts.Logged(name) {
+			t.logged = true
 			t.log = log{limit: loggedCompactions * r.opts.MaxGenerations, last: map[string]uint64{}}
 		}
 		t.view.Store(&View{grace: &t.grace})

@@ -23,7 +23,7 @@ import (
 const (
 	// retryInterval is the time between the attempts to store a tenant's unstored purges.
 	retryInterval = time.Second
-	// maxUnstored limits the scopes of those purges, per tenant. Beyond it, they become one purge of the whole tenant.
+	// maxUnstored limits the scopes of those purges, per tenant. Beyond it, they are reduced to half as many.
 	maxUnstored = 16 * MaxScopes
 	// handOverTimeout bounds the wait for the peers to take over purges.
 	handOverTimeout = time.Second
@@ -35,17 +35,11 @@ const (
 // peer that has just joined, and a purge from another store's node only costs some loads.
 var takeOverMethod = cluster.Method[writeRequest, struct{}]{Name: "purge.take-over", AnyMember: true}
 
-// failure is one failed purge, which all of its scopes in tenant.unstored point to.
-type failure struct {
-	received bool            // a peer has handed it over, so this node does not pass it on
-	takenBy  map[string]bool // the peers that have taken it over; guarded by tenant.mu
-}
-
 // purgeLater takes over a purge that has failed. From then on, no object in the scopes is alive on this node, until a
 // retry has stored the purge. The peers are asked to do the same. purgeLater waits for neither, except during Close.
-func (r *Register) purgeLater(tenant string, scopes []string) {
+func (r *Register) purgeLater(tenant string, inv Invalidation) {
 	t := r.tenant(tenant)
-	purges := r.addUnstored(t, scopes, &failure{takenBy: map[string]bool{}})
+	purges := r.addUnstored(t, inv.Scopes, newFailure(inv.Covers))
 	if !r.tasks.Go(func() { r.handOver(t, purges) }) {
 		r.handOver(t, purges)
 	}
@@ -56,30 +50,38 @@ func (r *Register) takeOver(_ context.Context, req writeRequest) (struct{}, erro
 	if err := validate(req.Scopes); err != nil {
 		return struct{}{}, err
 	}
-	r.addUnstored(r.tenant(req.Tenant), req.Scopes, &failure{received: true})
+	f := newFailure(req.Covers)
+	f.received = true
+	r.addUnstored(r.tenant(req.Tenant), req.Scopes, f)
 	return struct{}{}, nil
 }
 
 // addUnstored records a failed purge, and starts the retries unless they are running. It returns the new entries of
 // t.unstored.
-func (r *Register) addUnstored(t *tenant, scopes []string, f *failure) map[string]*failure {
+func (r *Register) addUnstored(t *tenant, scopes []string, f *failure) failures {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.unstored == nil {
-		t.unstored = map[string]*failure{}
+		t.unstored = failures{}
 		r.tasks.Go(func() { r.retryUntilStored(t) })
 	}
-	added := map[string]*failure{}
+	added := failures{}
 	for _, scope := range scopes {
 		added[scope] = f
 	}
 	maps.Copy(t.unstored, added)
 	if len(t.unstored) > maxUnstored {
-		added = map[string]*failure{whole: {takenBy: map[string]bool{}}}
-		t.unstored = maps.Clone(added)
+		t.unstored = t.unstored.reduced(maxUnstored / 2)
+		added = maps.Clone(t.unstored)
 	}
+	t.unstoredChanged()
 	t.changed()
 	return added
+}
+
+// unstoredChanged makes t.listedUnstored compute its result again. The caller holds t.mu.
+func (t *tenant) unstoredChanged() {
+	t.listedUnstored = sync.OnceValue(func() failures { return t.unstored.reduced(MaxScopes) })
 }
 
 // retryUntilStored retries a tenant's unstored purges until there are none, or until Close.
@@ -101,7 +103,7 @@ func (r *Register) retryUntilStored(t *tenant) {
 }
 
 // nextRetry returns a copy of the unstored purges. If there are none, it returns nil, and the retries must end.
-func (t *tenant) nextRetry() map[string]*failure {
+func (t *tenant) nextRetry() failures {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(t.unstored) == 0 {
@@ -111,7 +113,7 @@ func (t *tenant) nextRetry() map[string]*failure {
 }
 
 // retry stores purges, and removes them from t.unstored.
-func (r *Register) retry(t *tenant, purges map[string]*failure) error {
+func (r *Register) retry(t *tenant, purges failures) error {
 	for scopes := range slices.Chunk(slices.Collect(maps.Keys(purges)), MaxScopes) {
 		if _, err := r.Purge(r.life, t.name, scopes...); err != nil {
 			return err
@@ -127,13 +129,14 @@ func (r *Register) retry(t *tenant, purges map[string]*failure) error {
 				delete(t.unstored, scope)
 			}
 		}
+		t.unstoredChanged()
 		t.mu.Unlock()
 	}
 	return nil
 }
 
 // handOver asks each live peer to retry those of the purges that it has not taken over yet.
-func (r *Register) handOver(t *tenant, purges map[string]*failure) {
+func (r *Register) handOver(t *tenant, purges failures) {
 	if r.opts.Peers == nil {
 		return
 	}
@@ -147,7 +150,7 @@ func (r *Register) handOver(t *tenant, purges map[string]*failure) {
 }
 
 // handOverTo is handOver for one peer. It modifies purges.
-func (r *Register) handOverTo(peer string, t *tenant, purges map[string]*failure) {
+func (r *Register) handOverTo(peer string, t *tenant, purges failures) {
 	t.mu.RLock()
 	maps.DeleteFunc(purges, func(_ string, f *failure) bool { return f.received || f.takenBy[peer] })
 	t.mu.RUnlock()
@@ -155,9 +158,12 @@ func (r *Register) handOverTo(peer string, t *tenant, purges map[string]*failure
 	// Close does not cancel this, but waits for it. A short-lived program may exit right after its purge has failed.
 	ctx, cancel := context.WithTimeout(context.Background(), handOverTimeout)
 	defer cancel()
-	for scopes := range slices.Chunk(slices.Collect(maps.Keys(purges)), MaxScopes) {
-		if _, err := cluster.Call(ctx, r.opts.Peers, peer, takeOverMethod, writeRequest{t.name, scopes}); err != nil {
-			return // the next retry that fails asks again
+	for _, group := range purges.groups() {
+		for scopes := range slices.Chunk(group.scopes, MaxScopes) {
+			req := writeRequest{t.name, scopes, group.covers}
+			if _, err := cluster.Call(ctx, r.opts.Peers, peer, takeOverMethod, req); err != nil {
+				return // the next retry that fails asks again
+			}
 		}
 	}
 	t.mu.Lock()

@@ -22,8 +22,9 @@ const whole = ""
 // one may invalidate objects, which only costs a fetch, but its epoch is never used for new objects or purges: an
 // inflated epoch would make objects immune to later purges.
 type tenant struct {
-	name string
-	view atomic.Pointer[View] // replaced under mu on every change
+	name   string
+	logged bool                 // by Options.Logged
+	view   atomic.Pointer[View] // replaced under mu on every change
 	// reads holds the read of the record that is in flight, unless a purge has overtaken it.
 	reads singleflight.Group[struct{}, *read]
 	grace clock.Lease // see Register.AllowStale
@@ -34,7 +35,7 @@ type tenant struct {
 	floor  uint64            // objects with a lower epoch are invalid
 	scopes map[string]uint64 // stored generations, by scope
 	readAt time.Time         // start of the last successful read
-	log    log               // see changes.go
+	log    log               // see log.go
 
 	settled uint64 // see History.Settled
 
@@ -44,7 +45,9 @@ type tenant struct {
 	droppedAt    uint64               // value of received when a notification was last dropped
 	catchUpEpoch uint64               // behind returns false until epoch reaches this value
 
-	unstored map[string]*failure // failed purges, by scope; not nil while Register.retryUntilStored runs
+	unstored failures // not nil while Register.retryUntilStored runs
+	// listedUnstored returns unstored, reduced to MaxScopes. Its caller holds mu, and does not modify the result.
+	listedUnstored func() failures
 
 	queue *batch.Queue[*request] // pending purges
 

@@ -135,7 +135,7 @@ func withSockets(sockets *socket.Server, next http.Handler) http.HandlerFunc {
 			Settable: []string{
 				"Content-Type", "Idempotency-Key", "Prefer", "Klatch-Application", "Klatch-Remember",
 				"Klatch-After", "Klatch-Lock", "Klatch-Proof", "Klatch-Session", "Klatch-Weak-Session",
-				"Klatch-Action", "Klatch-Turn",
+				"Klatch-Action", "Klatch-Turn", "Klatch-Cache-Check",
 			},
 		})
 		if err != nil {
