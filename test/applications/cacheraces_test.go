@@ -379,7 +379,7 @@ func testCompaction(t *testing.T, s *cacheSite) {
 		t.Error("VIOLATION: a load that spans a compaction ran again, want its value to be shared")
 	}
 
-	for range 5 { // the nodes remember the purges of fewer compactions
+	for range 5 {
 		s.compact(t, 1)
 	}
 	if loaded := s.readEverywhere(t, unchanged...); loaded > 0 {
