@@ -1578,7 +1578,7 @@ paths:
                       required: [status]
                       properties:
                         status: { type: string, enum: [hit, load, pending], description: Only a hit has a value. }
-                        private: { type: boolean, description: "The client must not keep the value, or what it loads." }
+                        private: { type: boolean, description: "The client must not keep the value, nor keep or fill what it loads." }
                         value: { type: string, contentEncoding: base64 }
                         integer: { type: integer, description: In place of `value`. }
                         tags: { type: array, items: { $ref: "#/components/schemas/CacheScope" } }

@@ -16,6 +16,7 @@ import (
 	"klatch/internal/record"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
+	"klatch/store"
 	"klatch/store/memory"
 )
 
@@ -25,16 +26,18 @@ var products = Name{"shop", "products"}
 
 // testCluster connects services in one process, in virtual time. A node's name is its index.
 type testCluster struct {
-	t              *testing.T
+	t              testing.TB
 	maxBytes       uint64
 	maxGenerations int
 	store          *fake.Store
 	deaf           atomic.Bool          // notifications are lost
 	delay          func() time.Duration // of a message or a store operation; may be nil
 
-	mu    sync.Mutex // guards the fields below, and those of the nodes
-	nodes []*testNode
-	fault *isolation
+	mu        sync.Mutex // guards the fields below, and those of the nodes
+	nodes     []*testNode
+	fault     *isolation
+	forgotten int // the number of nodes from before the last restart of all nodes
+	storeID   string
 }
 
 // testNode is a service with its view of the cluster.
@@ -42,6 +45,7 @@ type testNode struct {
 	*Service
 	c       *testCluster
 	mux     *cluster.Mux
+	store   *fake.Store // its link to the cluster's store
 	stop    func()
 	states  []stateChange
 	stopped bool
@@ -68,6 +72,7 @@ func newCluster(t *testing.T, size int, maxBytes uint64) *testCluster {
 }
 
 func (c *testCluster) start(size int) *testCluster {
+	c.storeID = "store"
 	c.store = fake.NewStore(memory.New(memory.Options{}))
 	for range size {
 		c.add().setState(proto.Ready, 0)
@@ -78,15 +83,15 @@ func (c *testCluster) start(size int) *testCluster {
 // add starts a node, which is joining.
 func (c *testCluster) add() *testNode {
 	n := &testNode{c: c, mux: new(cluster.Mux), states: []stateChange{{state: proto.Joining}}}
-	own := fake.NewStore(c.store)
-	own.Inject(fake.Get|writes, func(op *fake.Op) error {
+	n.store = fake.NewStore(c.store)
+	n.store.Inject(fake.Get|writes, func(op *fake.Op) error {
 		c.travel()
 		n.awaitResume()
 		defer n.awaitResume()
 		defer c.travel()
 		return op.Apply()
 	})
-	engine := record.New(record.Options{Store: own, Publisher: bus{node: n}, InSync: c.inSync})
+	engine := record.New(record.Options{Store: n.store, Publisher: bus{node: n}, InSync: c.inSync})
 	renew := func(space string, _ uint64) { n.Renew(space) }
 
 	c.mu.Lock()
@@ -129,6 +134,34 @@ func (n *testNode) leave() {
 	}
 	time.Sleep(time.Second) // for the requests in flight
 	n.stop()
+}
+
+// restart stops all nodes at once, calls meanwhile, and starts as many new ones, which know nothing of the old ones.
+func (c *testCluster) restart(meanwhile func()) {
+	old := c.running()
+	for _, n := range old {
+		n.stop()
+	}
+	c.mu.Lock()
+	c.forgotten = len(c.nodes)
+	c.mu.Unlock()
+	meanwhile()
+	for range old {
+		c.add().setState(proto.Ready, 0)
+	}
+}
+
+// copyStore copies the store's records, and returns the function that puts them back.
+func (c *testCluster) copyStore() (restore func()) {
+	copied := memory.New(memory.Options{})
+	err := c.store.Snapshot(c.t.Context(), func(key proto.Key, value []byte, _ time.Time) error {
+		_, err := copied.Put(c.t.Context(), key, value, store.PutOptions{CAS: store.Any, TTL: store.Forever})
+		return err
+	})
+	if err != nil {
+		c.t.Error(err)
+	}
+	return func() { c.store = fake.NewStore(copied) }
 }
 
 func (n *testNode) setState(state proto.NodeState, lag time.Duration) {
@@ -195,10 +228,10 @@ func (n *testNode) Members() (members []cluster.Member) {
 	n.c.mu.Lock()
 	defer n.c.mu.Unlock()
 	now, fault := time.Now(), n.c.fault
-	for _, peer := range n.c.nodes {
+	for _, peer := range n.c.nodes[n.c.forgotten:] {
 		m := cluster.Member{
 			Name: peer.opts.Self.Node, Incarnation: peer.opts.Self.Incarnation,
-			Meta:  proto.NodeMeta{HTTP: "address", StoreID: "store"},
+			Meta:  proto.NodeMeta{HTTP: "address", StoreID: n.c.storeID},
 			Alive: !peer.stopped && (!fault.separates(n, peer) || now.Before(fault.detected)),
 		}
 		for _, change := range peer.states {
@@ -295,7 +328,7 @@ func (c *testCluster) invalidate(node int, scopes ...string) {
 
 // request is a web request that has made its check.
 type request struct {
-	t    *testing.T
+	t    testing.TB
 	node *Service
 	Header
 }

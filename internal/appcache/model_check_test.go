@@ -109,7 +109,8 @@ func (r register) mayHold(value string, from, to time.Time) bool {
 	}
 	return r.hasSource(strconv.FormatInt(sum-sum%counterStep, 10), from, to, func(e, start event) bool {
 		later, _ := strconv.ParseInt(e.value, 10, 64)
-		return e.replaces(start) && (e.op != Incr || later > sum)
+		spares := e.op == DeleteLoaded && e.status == Exists // a loaded value that has been incremented
+		return e.replaces(start) && !spares && (e.op != Incr || later > sum)
 	})
 }
 

@@ -24,9 +24,15 @@ type process struct {
 	lastRead    map[string]string // by key
 	values      int               // how many it has made
 
-	began time.Time // of the current request
-	since uint64
+	fills map[string]chan fillResult // those in the background, by key
+
+	began   time.Time // of the current request
+	checked bool
+	since   uint64
 }
+
+// fillResult is the reply to a fill.
+type fillResult struct{ conflicts []string }
 
 type keptValue struct {
 	text  string
@@ -37,6 +43,9 @@ type keptValue struct {
 func attempt[T any](p *process, f func(context.Context, *Service) (T, error)) (result T, err error) {
 	var zero T
 	nodes := p.cluster.serving()
+	if len(nodes) == 0 {
+		return zero, errors.New("no node is running")
+	}
 	if !p.sticky || !slices.Contains(nodes, p.node) {
 		p.node = nodes[p.random.IntN(len(nodes))]
 	}
@@ -70,14 +79,79 @@ func (p *process) check() bool {
 	if err != nil {
 		return false
 	}
-	if reply.Reset || reply.Everything {
+	p.unstored = reply.Unstored
+	p.apply(reply)
+	return true
+}
+
+// apply applies the reply to a check, which covers the current request.
+func (p *process) apply(reply CheckReply) {
+	if reply.Reset {
+		clear(p.generations)
+		clear(p.kept)
+		p.since = 0
+	}
+	if reply.Everything {
 		p.generations[products.Scope()] = reply.Epoch
 	}
 	for scope, generation := range reply.Purged {
 		p.generations[scope] = max(p.generations[scope], generation)
 	}
-	p.position, p.unstored = reply.Position, reply.Unstored
-	return true
+	p.position = reply.Position
+	if !p.checked {
+		p.checked = true
+		p.since = reply.Epoch
+	}
+}
+
+func (p *process) canCarry() bool { return p.position.Source != "" && len(p.unstored) == 0 }
+
+// readSession makes a call that may carry the request's check.
+func (p *process) readSession() {
+	from := p.position
+	reply, _ := attempt(p, func(_ context.Context, s *Service) (*CheckReply, error) {
+		if reply, ok := s.CarriedCheck(tenant, from); ok {
+			return &reply, nil
+		}
+		return nil, errors.New("no check is carried")
+	})
+	if reply != nil && p.canCarry() {
+		p.apply(*reply)
+	}
+}
+
+// getWithCheck sends a get that carries the request's first check. It returns nil if it could not.
+func (p *process) getWithCheck(req GetRequest) []Item {
+	type reply struct {
+		check CheckReply
+		items []Item
+	}
+	got, err := attempt(p, func(ctx context.Context, s *Service) (_ reply, err error) {
+		check, ok := s.AwaitCarriedCheck(ctx, tenant, req.Position)
+		if !ok {
+			return reply{}, errors.New("no check is carried")
+		}
+		req.Position = check.Position
+		if req.Since != nil {
+			req.Since = &check.Epoch
+		}
+		items, err := s.Get(ctx, tenant, req)
+		return reply{check, items}, err
+	})
+	if err == nil {
+		p.apply(got.check)
+	}
+	return got.items
+}
+
+// awaitFill waits for the process's fill of a key, if one is in flight.
+func (p *process) awaitFill(key string) {
+	if done := p.fills[key]; done != nil {
+		if len((<-done).conflicts) > 0 {
+			delete(p.kept, key)
+		}
+		delete(p.fills, key)
+	}
 }
 
 func (p *process) header() Header { return Header{products, p.position, new(p.since)} }
@@ -102,18 +176,34 @@ func (p *process) newValue(key string) string {
 // get reads a key. After a miss, keepable says whether the result of a load may be kept.
 func (p *process) get(key string, lease bool) (hit, keepable bool) {
 	read := event{op: "get", key: key, began: p.began, start: time.Now()}
+	request := func() GetRequest {
+		req := GetRequest{Header: p.header(), Keys: []string{key}, Version: 2}
+		if !lease {
+			req.Since = nil
+		}
+		return req
+	}
+	var items []Item
+	if _, isKept := p.kept[key]; !isKept && !p.checked && p.canCarry() {
+		p.awaitFill(key)
+		items = p.getWithCheck(request())
+	}
+	if !p.checked && !p.check() {
+		return false, false
+	}
 	if kept, ok := p.kept[key]; ok && p.isValid(key, kept.epoch) {
 		read.status, read.value = "local", kept.text
 		p.record(read)
 		return true, false
 	}
-	req := GetRequest{Header: p.header(), Keys: []string{key}, Version: 2}
-	if !lease {
-		req.Since = nil
-	}
-	items, err := attempt(p, func(ctx context.Context, s *Service) ([]Item, error) { return s.Get(ctx, tenant, req) })
-	if err != nil {
-		return false, false
+	if items == nil {
+		p.awaitFill(key)
+		var err error
+		req := request()
+		items, err = attempt(p, func(ctx context.Context, s *Service) ([]Item, error) { return s.Get(ctx, tenant, req) })
+		if err != nil {
+			return false, false
+		}
 	}
 	item := items[0]
 	read.status = Missing
@@ -131,27 +221,46 @@ func (p *process) get(key string, lease bool) (hit, keepable bool) {
 // load reads a key with a load function.
 func (p *process) load(key string) {
 	hit, keepable := p.get(key, p.random.IntN(2) == 0)
-	if hit {
+	if hit || !p.checked {
 		return
 	}
 	load := event{op: "load", key: key, value: p.newValue(key), status: Stored, began: p.began, start: time.Now()}
 	p.record(load)
 	p.work()
-	if keepable {
-		p.kept[key] = keptValue{load.value, p.since}
+	if !keepable {
+		return
 	}
+	p.kept[key] = keptValue{load.value, p.since}
 	req := FillRequest{p.header(), []Fill{itemOf(key, load.value, tagOf(key))}}
-	_, _ = attempt(p, func(ctx context.Context, s *Service) (any, error) { return s.Fill(ctx, tenant, req) })
+	p.awaitFill(key)
+	node, delay, done := p.node, p.duration(), make(chan fillResult, 1)
+	if node == nil {
+		return
+	}
+	p.fills[key] = done
+	p.attempts.Go(func() {
+		time.Sleep(delay)
+		p.cluster.travel()
+		node.awaitResume()
+		conflicts, _ := node.Fill(p.t.Context(), tenant, req)
+		done <- fillResult{conflicts}
+	})
 }
 
 // work takes the time of a load, which is mostly short.
-func (p *process) work() {
-	time.Sleep(time.Duration(p.random.IntN(20)*p.random.IntN(20)) * time.Millisecond)
+func (p *process) work() { time.Sleep(p.duration()) }
+
+func (p *process) duration() time.Duration {
+	return time.Duration(p.random.IntN(20)*p.random.IntN(20)) * time.Millisecond
 }
 
 // write runs a write. loaded is when its value was read from the database, or zero.
 func (p *process) write(op Op, key, value string, loaded time.Time) {
+	if p.position.Source == "" && !p.check() {
+		return
+	}
 	w := event{op: op, key: key, value: value, began: p.began, loaded: loaded, start: time.Now()}
+	p.awaitFill(key)
 	delete(p.kept, key)
 	req := putOf(p.header(), op, itemOf(key, value, tagOf(key)))
 	for range 5 {
@@ -189,10 +298,13 @@ func (p *process) write(op Op, key, value string, loaded time.Time) {
 // abandon leaves an attempt in the socket of a node, which runs it much later.
 func (p *process) abandon(put func(context.Context, *Service) (PutReply, error)) {
 	delay := time.Duration(p.random.IntN(250)*p.random.IntN(200)) * time.Millisecond
-	choice := p.random.Int()
+	choice, restarts := p.random.Int(), p.restarts.Load()
 	p.attempts.Go(func() {
 		time.Sleep(delay)
 		nodes := p.cluster.serving()
+		if len(nodes) == 0 || p.restarts.Load() != restarts { // no socket outlives all nodes
+			return
+		}
 		node := nodes[choice%len(nodes)]
 		node.awaitResume()
 		_, _ = put(p.t.Context(), node.Service)
@@ -252,11 +364,14 @@ func (p *process) store(key string) {
 	case n < 7:
 		p.write(Touch, key, "", time.Time{})
 	case n < 8:
+		if !p.checked && !p.check() {
+			return
+		}
 		loaded := time.Now()
 		p.work()
 		p.write(Put, key, p.newValue(key), loaded)
 	default:
-		if hit, _ := p.get(key, false); !hit {
+		if hit, _ := p.get(key, false); !hit && p.checked {
 			loaded := time.Now()
 			p.work()
 			p.write(afterMiss, key, p.newValue(key), loaded)
@@ -283,10 +398,11 @@ func (p *process) remove(key string) {
 func (p *process) run(until time.Time, use func(*process)) {
 	for time.Now().Before(until) {
 		p.began = time.Now()
-		if p.check() {
-			p.since = p.position.Epoch
-			use(p)
+		p.checked = false
+		if p.random.IntN(2) == 0 {
+			p.readSession()
 		}
+		use(p)
 		time.Sleep(time.Duration(p.random.IntN(150_000)) * time.Microsecond)
 	}
 }

@@ -26,6 +26,7 @@ type history struct {
 	cluster   *testCluster
 	keys      []string
 	counters  atomic.Int64
+	restarts  atomic.Int64 // of all nodes at once
 	attempts  sync.WaitGroup
 	hasFaults bool
 	// A history with few reads keeps its values private, and one with few removals keeps its claims.
@@ -107,6 +108,34 @@ func isolateOwner(h *history, random *rand.Rand) {
 	time.Sleep(between(random, time.Second, 5*time.Second))
 }
 
+// restartAll restarts all nodes, perhaps on an older copy of the store, whose epochs are then used again. That copy is
+// from before each process's last check, because nobody could notice a later one. Or it invalidates more than a carried
+// check can list.
+func restartAll(h *history, random *rand.Rand) {
+	c := h.cluster
+	burst := invalidations(articles, random.IntN(1e6), 2*maxCarried)[0]
+	if random.IntN(3) == 0 {
+		_ = c.running()[0].Invalidate(h.t.Context(), tenant, burst)
+		return
+	}
+	restore := c.copyStore()
+	_ = c.running()[0].Invalidate(h.t.Context(), tenant, InvalidateRequest{Scopes: []string{teaTag}})
+	time.Sleep(5 * time.Second)
+	epoch := c.running()[0].checkFrom(Position{}).Epoch
+	h.restarts.Add(1)
+	c.restart(func() {
+		if random.IntN(2) == 0 {
+			return
+		}
+		restore()
+		early := c.add()
+		for early.checkFrom(Position{}).Epoch < epoch+10 {
+			_ = early.Invalidate(h.t.Context(), tenant, InvalidateRequest{Scopes: []string{teaTag}})
+		}
+		early.stop()
+	})
+}
+
 // flood makes a node purge more scopes than the nodes remember.
 func (c *testCluster) flood(n *testNode) {
 	for range 60 {
@@ -149,6 +178,7 @@ func runHistory(t *testing.T, seed uint64, kind historyKind) *history {
 		p := &process{
 			history: h, name: fmt.Sprint("p", i), random: rand.New(rand.NewPCG(seed, i+1)),
 			generations: map[string]uint64{}, kept: map[string]keptValue{}, lastRead: map[string]string{},
+			fills: map[string]chan fillResult{},
 		}
 		processes.Go(func() { p.run(until, kind.use) })
 	}
@@ -171,6 +201,7 @@ func TestHistoriesMatchRegister(t *testing.T) {
 		{"calm", 4096, (*process).useRandomly, func(*history, *rand.Rand) {}, []check{old, vanished, dropped}},
 		{"moves", 32, (*process).useRandomly, changeOwners, []check{old, vanished}},
 		{"faults", 32, (*process).useRandomly, injectFault, []check{old}},
+		{"restarts", 4096, (*process).useRandomly, restartAll, []check{old}},
 		{"claims", 32, (*process).useHotKey, isolateOwner, []check{old}},
 	} {
 		for seed := *historySeed; seed < *historySeed+*historyRuns && !t.Failed(); seed++ {

@@ -18,7 +18,7 @@ const (
 )
 
 // unknown is the reply for a key whose value cannot be determined. An owner may well have one, and may replace it
-// without a purge, so the client must not keep what it loads.
+// without a purge, so the client must neither keep nor fill what it loads.
 var unknown = Item{Status: Load, Private: true}
 
 // lookup is a get in progress.

@@ -157,7 +157,7 @@ const (
 // Item is the reply to a get for one key.
 type Item struct {
 	Status Status `json:"status"`
-	// Private forbids the client to keep the value of a hit, or the result of its own load.
+	// Private forbids the client to keep the value of a hit, and to keep or fill the result of its own load.
 	Private bool `json:"private,omitempty"`
 
 	// Only a hit has these fields.

@@ -327,18 +327,13 @@ func TestSetsOfHotKeySettle(t *testing.T) {
 	})
 }
 
-func TestFullOwnerKeepsFreshValuesAndLeases(t *testing.T) {
+func TestFullOwnerKeepsFreshValues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 8<<20)
 		r := c.begin(0)
 		for i := range 30_000 {
 			r.fill(keyScope(i%10_000), strings.Repeat("x", 1000))
 			r.get(keyScope(i%10_000), false)
-		}
-		for _, want := range []string{"load", "pending"} {
-			for i := range 1000 {
-				r.want(keyScope(fmt.Sprint("missed", i)), want)
-			}
 		}
 		for i := range 40 {
 			c.begin(0).write(Set, keyScope(fmt.Sprint("code", i)), "secret", "stored")

@@ -157,12 +157,9 @@ func (r *Register) awaitPeers(ctx context.Context, t *tenant, epoch uint64) {
 	calls.Wait()
 }
 
-// serveCatchUp serves catchUpMethod.
+// serveCatchUp serves catchUpMethod, also for a tenant that this node has not served yet. A process may turn to it next.
 func (r *Register) serveCatchUp(ctx context.Context, req catchUpRequest) (struct{}, error) {
-	r.mu.RLock()
-	t := r.tenants[req.Tenant]
-	r.mu.RUnlock()
-	if t == nil || t.known() >= req.Epoch {
+	if r.tenant(req.Tenant).known() >= req.Epoch {
 		return struct{}{}, nil
 	}
 	if err := cluster.Detach(ctx); err != nil {

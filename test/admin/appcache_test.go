@@ -2,6 +2,7 @@ package admin
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -88,4 +89,49 @@ func TestChecksUseUpNoOtherRateLimit(t *testing.T) {
 	o.api(cacheAPI+`check {"application":"shop"}`, 429, nil)
 	o.api(cacheAPI+`invalidate {"scopes":["`+teaKey+`"]}`, 204, nil)
 	o.api(`POST /v1/sessions {}`, 201, nil)
+}
+
+func TestCallsCarryTheCachesCheck(t *testing.T) {
+	testkit.Integration(t)
+	o := newOperator(t)
+	var first appcache.CheckReply
+	o.api(cacheAPI+`check {"application":"shop"}`, 200, &first)
+	var session struct{ ID string }
+	o.api(`POST /v1/sessions {}`, 201, &session)
+	read := "GET /v1/sessions/" + session.ID
+	want := func(request string, status int, pattern string) string {
+		t.Helper()
+		w := o.send(request, status, "application/json")
+		if got := w.Header().Get("Klatch-Cache-Check"); !regexp.MustCompile("^" + pattern + "$").MatchString(got) {
+			t.Errorf("%s carries %q, want %s", request, got, pattern)
+		}
+		return w.Body.String()
+	}
+	const purged = `1 \S+ k{22}=1`
+	header := fmt.Sprintf(`"application":"shop","cache":"products","source":%q,"epoch":0`, first.Source)
+	get := fmt.Sprintf(`%sget {%s,"keys":[%q],"sinceCheck":true}`, cacheAPI, header, teaKey)
+	want(read, 200, "")
+	want(get, 400, "")
+
+	o.header.Set("Klatch-Cache-Check", "0 "+first.Source)
+	want(read, 200, `0 \S+`)
+	want(cacheAPI+`invalidate {"scopes":["`+teaKey+`"]}`, 204, purged)
+	want(read, 200, purged)
+	want("POST /v1/sessions/"+session.ID+"/lock", 200, purged)
+	for _, status := range []string{"load", "pending"} { // only a since after the invalidation gets the lease
+		if got := want(get, 200, purged); !strings.Contains(got, status) {
+			t.Errorf("get = %s, want %s", got, status)
+		}
+	}
+
+	for _, useless := range []string{"junk", "-1 x", "0 unknown", "99 " + first.Source} {
+		o.header.Set("Klatch-Cache-Check", useless)
+		want(read, 200, "")
+	}
+	if got := want(get, 200, ""); strings.TrimSpace(got) != `{"items":[]}` {
+		t.Errorf("get = %s, want no items", got)
+	}
+	o.logIn("read", "default")
+	o.header.Set("Klatch-Cache-Check", "0 "+first.Source)
+	want(read, 200, "")
 }
