@@ -8,13 +8,16 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 	"unicode/utf8"
 
 	"go.uber.org/zap"
 
+	"klatch/internal/appcache"
 	"klatch/internal/budget"
 	"klatch/internal/clock"
 	"klatch/internal/http/problem"
@@ -54,10 +57,13 @@ func encodeJSON(v any) ([]byte, error) {
 // readBody reads the whole request body. On success the result is non-nil.
 func (c Call) readBody(limit int) ([]byte, error) {
 	body, err := c.bufferBody(http.MaxBytesReader(c.W, c.Request.Body, int64(limit)), limit)
+	advice := "Send less, or raise session.max-bytes."
+	if c.tenant == nil || limit == appcache.MaxBodyBytes { // no setting changes these limits
+		advice = "Send less."
+	}
 	switch _, tooLarge := errors.AsType[*http.MaxBytesError](err); {
 	case tooLarge, c.Request.ContentLength > int64(limit): // a WebSocket may have discarded the body
-		return nil, problem.TooLarge(
-			"The body is over %d bytes. No changes were made. Send less, or raise session.max-bytes.", limit)
+		return nil, problem.TooLarge("The body is over %d bytes. No changes were made. %s", limit, advice)
 	case errors.Is(err, budget.ErrExhausted):
 		return nil, err
 	case errors.Is(err, os.ErrDeadlineExceeded):
@@ -143,12 +149,18 @@ func jsonProblem(err error) problem.Problem {
 	case errors.As(err, &kind):
 		where := "The body"
 		if kind.Field != "" {
-			where = fmt.Sprintf("Field %q", kind.Field)
+			where = fmt.Sprintf("Field %q", jsonPath(kind.Field))
 		}
 		return problem.BadRequest("%s must be %s, not %s.", where, jsonKind(kind.Type.Kind().String()), kind.Value)
 	default:
 		return problem.BadRequest("The body is not valid: %s.", strings.TrimPrefix(err.Error(), "json: "))
 	}
+}
+
+// jsonPath removes the names of embedded Go structs from the path of a field. No JSON field starts with a capital.
+func jsonPath(field string) string {
+	isGoName := func(name string) bool { return name != "" && unicode.IsUpper(rune(name[0])) }
+	return strings.Join(slices.DeleteFunc(strings.Split(field, "."), isGoName), ".")
 }
 
 func jsonKind(goKind string) string {

@@ -6,7 +6,7 @@
 //
 //   - Check returns what has been purged since the epoch that the client knows. Each web request needs one, which
 //     another of its calls can carry (check.go).
-//   - Get asks the owner of a key (see [cluster.Owner]) for its value. If the owner has none, one client gets a lease
+//   - Get reads a value at the owner of its key (see [cluster.Owner]). If the owner has none, one client gets a lease
 //     to load the value, and the others wait (Nishtala et al., "Scaling Memcache at Facebook", 2013).
 //   - Fill gives the owner that value, unless an invalidation has overtaken the load.
 //   - Put runs a write, such as a set or an increment, at the key's owner (register.go).

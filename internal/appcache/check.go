@@ -80,7 +80,7 @@ func (s *Service) continues(ctx context.Context, tenant string, p Position) (boo
 	return reached && s.vouchesFor(tenant, p), err
 }
 
-// CheckRequest asks what has been purged since a position, which is zero in a client's first check.
+// CheckRequest requests what has been purged since a position, which is zero in a client's first check.
 type CheckRequest struct {
 	Position
 	Application string `json:"application"`

@@ -73,6 +73,6 @@ func effectOfPut(req *PutRequest, given *value, e *entry) effect {
 		return effect{status: Dropped, changes: true}
 	}
 	given.loaded = true
-	// Only a purge has an epoch, by which the next put can tell that this one has overtaken it.
+	// Only a purge has an epoch, by which the next put can detect that this one has overtaken it.
 	return effect{status: Stored, changes: true, next: given, basis: req.Since, purges: !req.AfterMiss}
 }

@@ -12,7 +12,7 @@ const (
 	// maxTTL limits the TTL of a value, because the store discards old purge generations.
 	maxTTL = purge.DefaultLifetime - 48*time.Hour
 
-	// A written value is *private* at first: clients do not keep it, and ask its owner for each read. So a counter or a
+	// A written value is *private* at first: clients do not keep it, and call its owner for each read. So a counter or a
 	// lock is exact even within a request. Each read adds 1 to the key's score, and each change of the value subtracts
 	// writeCost. From lendScore on, the owner *lends* the value, which means that clients may keep it.
 	writeCost, lendScore = 4, 3
@@ -65,9 +65,9 @@ func (v *value) hit(epoch uint64, now time.Time) Item {
 	}
 }
 
-// entry is what an owner knows about one key. It outlives the key's value, because it also tells this node's own
-// purges of the key from all others, which are *foreign*. A missing entry makes every purge foreign, and that can cost
-// a miss or a repeated call, but never a wrong result. owner.mu guards all entries.
+// entry is what an owner knows about one key. It outlives the key's value, because it also separates this node's
+// own purges of the key from all others, which are *foreign*. A missing entry makes every purge foreign, and that can
+// cost a miss or a repeated call, but never a wrong result. owner.mu guards all entries.
 type entry struct {
 	past
 	value *value // nil if the key is empty
@@ -81,7 +81,7 @@ type past struct {
 	Epoch     uint64 // up to which the purges have been applied to the entry
 	Changed   uint64 // of the last write or foreign purge
 	Deleted   uint64 // of the last delete or foreign purge
-	Fence     uint64 // a write from an earlier epoch is stale
+	MinEpoch  uint64 // a write from an earlier epoch is stale
 	Accounted uint64 // the other nodes' claims up to this epoch have ended
 	Score     int
 	Results   []result // of the latest writes, the oldest first
@@ -128,7 +128,7 @@ func (e *entry) purgedByOther(epoch uint64) {
 	e.empty()
 	e.Changed = epoch
 	e.Deleted = epoch
-	e.Fence = max(e.Fence, epoch)
+	e.MinEpoch = max(e.MinEpoch, epoch)
 }
 
 // lend counts a read, and reports whether the client may keep the value. It may if it insists, which only a client
@@ -155,14 +155,14 @@ func (e *entry) recall(id uint64) (result, bool) {
 
 // forgetResults drops old results, and makes room for one more if it can.
 //
-// A paused node may still hold an attempt of a forgotten write, so the fence must rise above that write's epoch. A
+// A paused node may still hold an attempt of a forgotten write, so MinEpoch must rise above that write's epoch. A
 // result therefore stays until there is a later epoch for new writes to use.
 func (e *entry) forgetResults(now time.Time) {
 	for len(e.Results) > 0 && e.Results[0].Sent < e.Epoch {
 		if len(e.Results) < maxResults && now.Before(e.Results[0].until) {
 			return
 		}
-		e.Fence = max(e.Fence, e.Results[0].Sent+1)
+		e.MinEpoch = max(e.MinEpoch, e.Results[0].Sent+1)
 		e.Results = e.Results[1:]
 	}
 	if len(e.Results) == 0 {

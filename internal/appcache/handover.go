@@ -35,7 +35,7 @@ var (
 	errLeaving = errors.New("the node is leaving")
 )
 
-// pullCall asks for the entries of the keys that To owns among Owners.
+// pullCall requests the entries of the keys that To owns among Owners.
 type pullCall struct {
 	To     proto.Sender
 	Owners []string
@@ -75,20 +75,20 @@ type transfer struct {
 func (s *Service) Join(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
 	defer cancel()
-	// Nodes that join at the same time can get each other's keys. So this node also asks those that have appeared
-	// during its pull, and those that have asked it too early must ask again.
-	var asked []proto.Sender
+	// Nodes that join at the same time can get each other's keys. So this node also pulls from those that have
+	// appeared during its pull, and those that have pulled from it too early must pull again.
+	var pulled []proto.Sender
 	var errs []error
 	for {
 		sources, canOwn := s.otherHolders()
-		sources = slices.DeleteFunc(sources, func(source proto.Sender) bool { return slices.Contains(asked, source) })
+		sources = slices.DeleteFunc(sources, func(source proto.Sender) bool { return slices.Contains(pulled, source) })
 		if !canOwn || len(sources) == 0 {
 			break
 		}
 		errs = append(errs, s.pull(ctx, sources, pullCall{Owners: append(s.owners(), s.opts.Self.Node)}))
-		asked = append(asked, sources...)
+		pulled = append(pulled, sources...)
 	}
-	for _, other := range asked {
+	for _, other := range pulled {
 		if t := s.moves.transferTo(other); t != nil {
 			_, err := cluster.Call(ctx, s.opts.Peers, other.Node, adoptMethod, adoptCall{s.opts.Self, t.owners})
 			errs = append(errs, err)
@@ -226,7 +226,7 @@ func (s *Service) servePull(ctx context.Context, c pullCall) (page, error) {
 		t.sent++
 	}
 	if c.Page != t.sent-1 {
-		return page{}, fmt.Errorf("page %d is asked for after %d pages", c.Page, t.sent)
+		return page{}, fmt.Errorf("page %d is requested after %d pages", c.Page, t.sent)
 	}
 	return t.last, nil
 }

@@ -140,9 +140,9 @@ func (o *owner) adopt(m movedEntry, now time.Time) {
 	}
 	e := o.find(key, now)
 	// Whichever value stays, an abandoned attempt of a write that either node has run must not run again.
-	results, fence := slices.Concat(m.Past.Results, e.Results), m.Past.Fence
+	results, minEpoch := slices.Concat(m.Past.Results, e.Results), m.Past.MinEpoch
 	if e.value != nil || e.Changed > m.Past.Epoch {
-		fence = max(fence, e.Fence)
+		minEpoch = max(minEpoch, e.MinEpoch)
 	} else {
 		e = &entry{past: m.Past}
 		if m.Item.hasResult() {
@@ -152,7 +152,7 @@ func (o *owner) adopt(m movedEntry, now time.Time) {
 		}
 	}
 	e.Results = results[max(len(results)-maxResults, 0):]
-	e.Fence = fence
+	e.MinEpoch = minEpoch
 	o.update(key, e, now)
 	o.keep(key, e)
 }

@@ -24,7 +24,7 @@ type moves struct {
 	mu        sync.Mutex                 // guards the fields below
 	period    *period                    // nil until the first call
 	transfers map[proto.Sender]*transfer // by the node that takes the keys
-	// owning is true for the members that have asked for their keys, and false for those that have handed them over.
+	// owning is true for the members that have requested their keys, and false for those that have handed them over.
 	owning map[proto.Sender]bool
 }
 
@@ -43,7 +43,7 @@ func senderOf(m cluster.Member) proto.Sender {
 	return proto.Sender{Node: m.Name, Incarnation: m.Incarnation}
 }
 
-// owners returns the nodes that own keys, or else this one. A joining node owns its keys once it has asked for them,
+// owners returns the nodes that own keys, or else this one. A joining node owns its keys once it has requested them,
 // and a draining node until it has handed them over.
 func (s *Service) owners() (names []string) {
 	members := s.members()

@@ -133,7 +133,7 @@ func (o *owner) sweep() {
 		o.update(key, e, now)
 		// A new entry would be as strict as this one, and would have no purge of this node's to take for foreign.
 		history := o.purges.History(Space(key.tenant), key.key)
-		if e.value == nil && len(e.Results) == 0 && max(history.Last, e.Fence) <= max(history.Horizon, e.Deleted) &&
+		if e.value == nil && len(e.Results) == 0 && max(history.Last, e.MinEpoch) <= max(history.Horizon, e.Deleted) &&
 			o.purges.History(Space(key.tenant), claimScope(key.key)).Last == 0 {
 			o.entries.remove(key)
 		}

@@ -153,7 +153,7 @@ func (o *owner) decide(c *writeCall, replies []written, pending *pendingPurge) (
 		case repeated:
 			*s.reply = written{Status: earlier.Status, Sum: earlier.Sum, Epoch: e.Epoch}
 			continue
-		case req.Op != endClaim && req.Epoch < e.Fence:
+		case req.Op != endClaim && req.Epoch < e.MinEpoch:
 			continue
 		case e.rival:
 			// The rival may have run this very write and later ones, all without a purge.
@@ -200,7 +200,7 @@ func (o *owner) finish(c *writeCall, steps []step, pending *pendingPurge, receip
 			e.claim = claim{receipt.Epoch, now.Add(claimTerm)}
 		}
 		if s.status == Stale {
-			e.Fence = receipt.Epoch
+			e.MinEpoch = receipt.Epoch
 		} else {
 			e.Changed = receipt.Epoch
 		}

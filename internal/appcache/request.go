@@ -121,7 +121,7 @@ func (h Header) validate() error {
 	return h.Validate()
 }
 
-// GetRequest asks for values.
+// GetRequest reads values.
 type GetRequest struct {
 	Header
 	Keys []string `json:"keys"` // their scopes

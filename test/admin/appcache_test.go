@@ -91,6 +91,17 @@ func TestChecksUseUpNoOtherRateLimit(t *testing.T) {
 	o.api(`POST /v1/sessions {}`, 201, nil)
 }
 
+func TestCacheErrorsNameOnlyWhatTheCallerCanChange(t *testing.T) {
+	testkit.Integration(t)
+	o := newOperator(t)
+	if got := o.api(cacheAPI+`put {"epoch":"1"}`, 400, nil); !strings.Contains(got, `Field \"epoch\" must be`) {
+		t.Errorf("got %s, want the field's name in JSON", got)
+	}
+	if got := o.api(cacheAPI+"put "+strings.Repeat("x", 2<<20), 413, nil); strings.Contains(got, "session") {
+		t.Errorf("got %s, want no setting of the sessions", got)
+	}
+}
+
 func TestCallsCarryTheCachesCheck(t *testing.T) {
 	testkit.Integration(t)
 	o := newOperator(t)
