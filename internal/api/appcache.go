@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net/http"
 
+	jsonv2 "github.com/go-json-experiment/json"
 	"go.uber.org/zap"
 
 	"klatch/internal/admin"
@@ -17,7 +18,7 @@ import (
 // checkCaches lists what has been invalidated since the client's last check.
 func (c Call) checkCaches() error {
 	var req appcache.CheckRequest
-	if err := c.readLimitedJSON(&req, appcache.MaxBodyBytes); err != nil {
+	if err := c.readCacheJSON(&req); err != nil {
 		return err
 	}
 	reply, err := c.api.Caches.Check(c.Context(), c.tenant.Space, req)
@@ -33,7 +34,7 @@ func (c Call) getCached() error {
 		appcache.GetRequest
 		SinceCheck bool `json:"sinceCheck"`
 	}
-	if err := c.readLimitedJSON(&req, appcache.MaxBodyBytes); err != nil {
+	if err := c.readCacheJSON(&req); err != nil {
 		return err
 	}
 	if from, carries := c.cachePosition(); carries {
@@ -73,7 +74,7 @@ func (c Call) fillCache() error {
 		appcache.FillRequest
 		Version int `json:"version"`
 	}
-	if err := c.readLimitedJSON(&req, appcache.MaxBodyBytes); err != nil {
+	if err := c.readCacheJSON(&req); err != nil {
 		return err
 	}
 	conflicts, err := c.api.Caches.Fill(c.Context(), c.tenant.Space, req.FillRequest)
@@ -89,7 +90,7 @@ func (c Call) fillCache() error {
 // putCached runs a write, such as a set or an increment.
 func (c Call) putCached() error {
 	var req appcache.PutRequest
-	if err := c.readLimitedJSON(&req, appcache.MaxBodyBytes); err != nil {
+	if err := c.readCacheJSON(&req); err != nil {
 		return err
 	}
 	reply, err := c.api.Caches.Put(c.Context(), c.tenant.Space, req)
@@ -108,7 +109,7 @@ func (c Call) putCached() error {
 // invalidateCached invalidates keys, tags or whole caches, by their scopes.
 func (c Call) invalidateCached() error {
 	var req appcache.InvalidateRequest
-	if err := c.readLimitedJSON(&req, appcache.MaxBodyBytes); err != nil {
+	if err := c.readCacheJSON(&req); err != nil {
 		return err
 	}
 	if err := c.api.Caches.Invalidate(c.Context(), c.tenant.Space, req); err != nil {
@@ -127,6 +128,25 @@ func (c Call) purgeApplicationCache() error {
 	annotateList(c, "tags", body.Tags, redact.Name)
 	c.annotate(nameField("application", body.Application), nameField("cache", body.Cache), zap.Bool("all", body.All))
 	return c.writePurged(c.api.Service.PurgeApplication(c.Context(), c.tenant, body))
+}
+
+// readCacheJSON decodes the body of a call into v. The decoder of Go 1.26 takes four times as long for the values. It
+// only gets the bodies that the stricter one refuses, so that all calls of the API describe an error alike.
+func (c Call) readCacheJSON(v any) error {
+	body, err := c.readBody(appcache.MaxBodyBytes)
+	if err != nil {
+		return err
+	}
+	if err := c.reserveDecoded(body, v); err != nil {
+		return err
+	}
+	if jsonv2.Unmarshal(body, v, jsonv2.RejectUnknownMembers(true)) == nil {
+		return nil
+	}
+	if err := decodeJSON(body, v); err != nil {
+		return jsonProblem(err)
+	}
+	return nil
 }
 
 func cacheProblem(err error) error {
