@@ -184,7 +184,8 @@ func TestCheckListsFailedInvalidationUntilItIsStored(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *testCluster, key string) {
 		req := CheckRequest{Position: c.begin(0).Position, Application: "shop"}
 		c.store.Inject(writes, func(*fake.Op) error { return store.ErrUnavailable })
-		if err := c.nodes[0].Invalidate(t.Context(), tenant, InvalidateRequest{Scopes: []string{key}}); !errors.Is(err, store.ErrUnavailable) {
+		err := c.nodes[0].Invalidate(t.Context(), tenant, InvalidateRequest{Scopes: []string{key}})
+		if !errors.Is(err, store.ErrUnavailable) {
 			t.Errorf("Invalidate = %v, want ErrUnavailable", err)
 		}
 		if got, err := c.nodes[0].Check(t.Context(), tenant, req); !slices.Equal(got.Unstored, []string{key}) {
@@ -279,7 +280,8 @@ func TestMalformedRequestsChangeNothing(t *testing.T) {
 				t.Errorf("%s: got %v, want ErrInvalid from Put and Fill", name, err)
 			}
 		}
-		if err := node.Invalidate(t.Context(), tenant, InvalidateRequest{Scopes: []string{""}}); !errors.Is(err, ErrInvalid) {
+		err := node.Invalidate(t.Context(), tenant, InvalidateRequest{Scopes: []string{""}})
+		if !errors.Is(err, ErrInvalid) {
 			t.Errorf("Invalidate of the empty scope = %v, want ErrInvalid", err)
 		}
 		if n := c.store.Calls(writes); n != 0 {

@@ -217,7 +217,7 @@ func TestCarriedCheckUsesOnlyWhatItKnowsToBeComplete(t *testing.T) {
 			reads := c.store.Calls(fake.Get)
 			got, ok := node.CarriedCheck(tenant, from)
 			if ok != wanted || len(got.Purged) != scopes || c.store.Calls(fake.Get) != reads {
-				t.Errorf("%s: CarriedCheck = %+v, %v, want %v with %d scopes, and no read", when, got, ok, wanted, scopes)
+				t.Errorf("%s: CarriedCheck = %+v, %v, want %v, %d scopes, no read", when, got, ok, wanted, scopes)
 			}
 		}
 		want("at first", true, 0)

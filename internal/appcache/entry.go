@@ -12,8 +12,8 @@ const (
 	// maxTTL limits the TTL of a value, because the store discards old purge generations.
 	maxTTL = purge.DefaultLifetime - 48*time.Hour
 
-	// A written value is *private* at first: clients do not keep it, and call its owner for each read. So a counter or a
-	// lock is exact even within a request. Each read adds 1 to the key's score, and each change of the value subtracts
+	// A written value is *private* at first: clients do not keep it, and call its owner for each read. So a counter or
+	// a lock is exact even within a request. Each read adds 1 to the key's score, and a change of the value subtracts
 	// writeCost. From lendScore on, the owner *lends* the value, which means that clients may keep it.
 	writeCost, lendScore = 4, 3
 	minScore, maxScore   = -12, 4

@@ -200,7 +200,9 @@ func (p *process) get(key string, lease bool) (hit, keepable bool) {
 		p.awaitFill(key)
 		var err error
 		req := request()
-		items, err = attempt(p, func(ctx context.Context, s *Service) ([]Item, error) { return s.Get(ctx, tenant, req) })
+		items, err = attempt(p, func(ctx context.Context, s *Service) ([]Item, error) {
+			return s.Get(ctx, tenant, req)
+		})
 		if err != nil {
 			return false, false
 		}

@@ -148,16 +148,17 @@ func (r *Register) awaitPeers(ctx context.Context, t *tenant, epoch uint64) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
+	req := catchUpRequest{t.name, epoch}
 	var calls sync.WaitGroup
 	for _, peer := range r.writers() {
 		if peer != r.opts.Node {
-			calls.Go(func() { _, _ = cluster.Call(ctx, r.opts.Peers, peer, catchUpMethod, catchUpRequest{t.name, epoch}) })
+			calls.Go(func() { _, _ = cluster.Call(ctx, r.opts.Peers, peer, catchUpMethod, req) })
 		}
 	}
 	calls.Wait()
 }
 
-// serveCatchUp serves catchUpMethod, also for a tenant that this node has not served yet. A process may turn to it next.
+// serveCatchUp serves catchUpMethod, also for a tenant that this node has not served. A process may call it next.
 func (r *Register) serveCatchUp(ctx context.Context, req catchUpRequest) (struct{}, error) {
 	if r.tenant(req.Tenant).known() >= req.Epoch {
 		return struct{}{}, nil
