@@ -185,7 +185,7 @@ func parseFiles(t *testing.T, include func(file string) bool, mode parser.Mode) 
 		switch {
 		case err != nil:
 			return err
-		case entry.IsDir() && slices.Contains(skipped, name):
+		case entry.IsDir() && (slices.Contains(skipped, name) || entry.Name() == "node_modules"):
 			return fs.SkipDir
 		case strings.HasSuffix(name, ".go") && include(name):
 			files[name], err = parser.ParseFile(token.NewFileSet(), path.Join(root, name), nil, mode)
