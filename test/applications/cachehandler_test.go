@@ -89,6 +89,12 @@ type cacheHandler struct {
 
 // begin sends a request to a server, and returns once its handler is running. The caller must call end.
 func (s *cacheSite) begin(t *testing.T, index int, route string) *cacheHandler {
+	return s.beginAs(t, index, route, nil)
+}
+
+// beginAs is like begin for a visitor with a session. Unlike a cache, a session may be unavailable during a fault. The
+// handler then does not run.
+func (s *cacheSite) beginAs(t *testing.T, index int, route string, session []*http.Cookie) *cacheHandler {
 	server := s.servers[index].Load()
 	id, inbox := s.newInbox()
 	defer s.inboxes.Delete(id)
@@ -98,10 +104,14 @@ func (s *cacheSite) begin(t *testing.T, index int, route string) *cacheHandler {
 		name:     fmt.Sprintf("%s %s (%s, %s)", path.Base(route), id, server.Name, time.Now().Format("05.000")),
 		required: s.shop.required(), failedLoads: s.shop.count("failed loads"), seen: map[string]cachedValue{},
 	}
-	b := (&site{url: "http://" + server.Address}).browser(t)
+	b := (&site{url: "http://" + server.Address}).browser(t, session...)
 	go func() {
 		defer close(ended)
 		p := b.try("GET " + route + "?id=" + id)
+		if session != nil && p.status == http.StatusServiceUnavailable {
+			s.shop.add("unavailable sessions", 1)
+			return
+		}
 		if p.status != http.StatusOK && !server.killed.Load() && !errors.Is(t.Context().Err(), context.Canceled) {
 			t.Errorf("%s: %s, want 200", h.name, p.summary)
 		}

@@ -99,11 +99,15 @@ func endureFault(random *rand.Rand) {
 func testCacheHistory(t *testing.T, s *cacheSite, seed uint64) {
 	s.network.intercept(t, s.scatter)
 	var randoms []*rand.Rand
+	var sessions [][]*http.Cookie
 	for client := range historyReaders + historyWriters {
 		randoms = append(randoms, rand.New(rand.NewPCG(seed, uint64(client+1))))
+		visitor := (&site{url: "http://" + s.servers[0].Load().Address}).browser(t)
+		created := visitor.want(http.StatusCreated, "POST /app")
+		sessions = append(sessions, (&http.Response{Header: created.header}).Cookies())
 	}
 	clients := loadgen.Workload{Clients: len(randoms), Pause: 20 * time.Millisecond, Do: func(client, _ int) {
-		s.randomRequest(t, randoms[client], client < historyWriters)
+		s.randomRequest(t, randoms[client], sessions[client], client < historyWriters)
 	}}
 	random := rand.New(rand.NewPCG(seed, 0))
 	endure := func() { endureFault(random) }
@@ -140,9 +144,14 @@ func (s *cacheSite) scatter(w http.ResponseWriter, r *http.Request, node http.Ha
 	}
 }
 
-// randomRequest makes a few reads around one row. If writes is set, it may change that row between them.
-func (s *cacheSite) randomRequest(t *testing.T, random *rand.Rand, writes bool) {
-	h := s.begin(t, random.IntN(len(s.servers)), pick(random, inRequest, inRequest, inRequest, inJob))
+// randomRequest makes a few reads around one row. If writes is set, it may change that row between them. Half of
+// the requests have the session, whose read carries their check.
+func (s *cacheSite) randomRequest(t *testing.T, random *rand.Rand, session []*http.Cookie, writes bool) {
+	route := pick(random, inRequest, inRequest, inRequest, inJob)
+	if route == inJob || random.IntN(3) == 0 {
+		session = nil
+	}
+	h := s.beginAs(t, random.IntN(len(s.servers)), route, session)
 	defer h.end()
 	row := random.IntN(historyRows)
 	for range 1 + random.IntN(5) {

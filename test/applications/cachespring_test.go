@@ -10,7 +10,7 @@ import (
 	"klatch/internal/testkit/testcluster"
 )
 
-// The Spring applications of TestCaches. They have no sessions.
+// The Spring applications of TestCaches. Their sessions are on Spring Session.
 var (
 	springMVCCaches = springCaches("spring-mvc", "jetty3", "caches.MvcCaches")
 	webFluxCaches   = springCaches("spring-webflux", "webflux3", "caches.WebFluxCaches")
@@ -19,11 +19,11 @@ var (
 // springCaches returns an application with a main class in spring-session/caches. See [SpringSession] for the stack.
 func springCaches(name, stack, class string) Application {
 	return Application{Name: name, Command: func(t testing.TB, s *Server) *exec.Cmd {
-		jars := stackJars(t, stack, "redis", "lettuce", "spring-security", "spring-session")
+		jars := stackJars(t, stack, "redis", "lettuce", "spring-security")
 		classPath := append(jars, s.find(t, clientJar), testcluster.Binary(t, "applications/caches"))
 		cmd := exec.Command("java", "-cp", strings.Join(classPath, ":"), "-Djava.io.tmpdir="+t.TempDir(),
 			"-Dreactor.netty.ioWorkerCount=1", // so that a call that blocks it holds up all requests
-			class, "--spring.application.name=test", "--klatch.cache.enabled=true", "--klatch.sessions.enabled=false",
+			class, "--spring.application.name=test", "--klatch.cache.enabled=true",
 			"--server.address="+s.host(), "--server.port="+testcluster.Port(s.Address))
 		cmd.Dir = t.TempDir()
 		return cmd

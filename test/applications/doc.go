@@ -95,7 +95,7 @@
 // options, under the application name "test". Values are JSON objects, whose member "tags" has their tags. The test
 // holds the database and writes every handler and load function, so the application only runs commands:
 //
-//	GET /cache/request?id=ID   runs commands in a request
+//	GET /cache/request?id=ID   reads the session from POST /app, if there is a cookie, and runs commands in a request
 //	GET /cache/job?id=ID       runs them outside any request, as a background job would
 //
 // To run commands, the application posts {} to GATE/ID, and gets the first one:

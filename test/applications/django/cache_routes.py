@@ -86,6 +86,7 @@ def run_commands(id, message):
 
 
 def in_request(request):
+    request.session.get("created")
     run_commands(request.GET["id"], {})
     return HttpResponse()
 

@@ -1,6 +1,7 @@
 package caches;
 
 import caches.Commands.Command;
+import jakarta.servlet.http.HttpSession;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -15,9 +16,13 @@ import org.springframework.cache.CacheManager;
 import org.springframework.cache.annotation.Cacheable;
 import org.springframework.cache.annotation.EnableCaching;
 import org.springframework.context.annotation.Import;
+import org.springframework.http.HttpStatus;
 import org.springframework.web.bind.annotation.GetMapping;
+import org.springframework.web.bind.annotation.PostMapping;
 import org.springframework.web.bind.annotation.RequestParam;
+import org.springframework.web.bind.annotation.ResponseStatus;
 import org.springframework.web.bind.annotation.RestController;
+import org.springframework.web.bind.annotation.SessionAttribute;
 
 /** The handlers below /cache, on Spring MVC. */
 @EnableAutoConfiguration
@@ -54,14 +59,20 @@ public class MvcCaches {
   @GetMapping("/readyz")
   void ready() {}
 
+  @PostMapping("/app")
+  @ResponseStatus(HttpStatus.CREATED)
+  void createSession(HttpSession session) {
+    session.setAttribute("created", 0);
+  }
+
   @GetMapping("/cache/request")
-  void request(@RequestParam("id") String id) {
+  void request(@RequestParam("id") String id, @SessionAttribute(name = "created", required = false) Integer created) {
     runCommands(id, Map.of());
   }
 
   @GetMapping("/cache/job")
   void job(@RequestParam("id") String id) {
-    CompletableFuture.runAsync(() -> request(id), task -> new Thread(task).start()).join();
+    CompletableFuture.runAsync(() -> request(id, null), task -> new Thread(task).start()).join();
   }
 
   /** Posts a message, and runs commands until the end of the handler or of the load function. */

@@ -11,9 +11,14 @@ import org.springframework.cache.annotation.Cacheable;
 import org.springframework.cache.annotation.Caching;
 import org.springframework.cache.annotation.EnableCaching;
 import org.springframework.context.annotation.Import;
+import org.springframework.http.HttpStatus;
 import org.springframework.web.bind.annotation.GetMapping;
+import org.springframework.web.bind.annotation.PostMapping;
 import org.springframework.web.bind.annotation.RequestParam;
+import org.springframework.web.bind.annotation.ResponseStatus;
 import org.springframework.web.bind.annotation.RestController;
+import org.springframework.web.bind.annotation.SessionAttribute;
+import org.springframework.web.server.WebSession;
 import reactor.core.publisher.Flux;
 import reactor.core.publisher.Mono;
 import reactor.core.scheduler.Schedulers;
@@ -67,14 +72,21 @@ public class WebFluxCaches {
   @GetMapping("/readyz")
   void ready() {}
 
+  @PostMapping("/app")
+  @ResponseStatus(HttpStatus.CREATED)
+  void createSession(WebSession session) {
+    session.getAttributes().put("created", 0);
+  }
+
   @GetMapping("/cache/request")
-  Mono<Void> request(@RequestParam("id") String id) {
+  Mono<Void> request(
+      @RequestParam("id") String id, @SessionAttribute(name = "created", required = false) Integer created) {
     return runCommands(id, Map.of()).then();
   }
 
   @GetMapping("/cache/job")
   Mono<Void> job(@RequestParam("id") String id) {
-    return Mono.fromFuture(request(id).toFuture()); // a subscription of its own, without the request's context
+    return Mono.fromFuture(request(id, null).toFuture()); // its own subscription, without the request's context
   }
 
   private Mono<Map<String, Object>> runCommands(String id, Map<String, ?> message) {
