@@ -239,7 +239,7 @@ bin/applications/reactive: $(wildcard test/applications/spring-session/reactive/
 	rm -rf $@ && javac -proc:none -d $@ $^ \
 		-cp 'bin/spring-session/webflux3/*:bin/spring-session/gateway3/*:clients/java/target/classes'
 
-# The applications of TestCaches and BenchmarkApplicationCaches, which use only Spring's own interfaces.
+# The applications of TestCaches and of the caches' benchmarks, which use only Spring's own interfaces.
 bin/applications/caches: $(wildcard test/applications/spring-session/caches/*.java)
 	$(call need,javac bin/spring-session/webflux3)
 	rm -rf $@ && javac -proc:none -cp 'bin/spring-session/webflux3/*' -d $@ $^
@@ -379,7 +379,7 @@ mutants: ## inject known bugs one at a time, and check that the fault drivers fi
 ##@ Benchmarks (results in docs/reference/benchmarks.md)
 
 .PHONY: bench
-bench: $(if $(NAME),build) $(if $(filter Cost%,$(NAME)),bin/cbserver) $(if $(filter Fleet%,$(NAME)),bin/applications/go) $(if $(filter Tomcat% Losses%,$(NAME)),jar bin/applications/java) $(if $(filter ApplicationCaches%,$(NAME)),jar bin/applications/caches) $(if $(filter SpringSession% AddedLatency%,$(NAME)),jar bin/applications/java bin/applications/reactive) ## run a benchmark, or list them (NAME=Speed ARGS="-benchtime 5x" BEFORE=another/klatch)
+bench: $(if $(NAME),build) $(if $(filter Cost%,$(NAME)),bin/cbserver) $(if $(filter Fleet%,$(NAME)),bin/applications/go) $(if $(filter Tomcat% Losses%,$(NAME)),jar bin/applications/java) $(if $(filter ApplicationCaches% RealPage% Calls%,$(NAME)),jar bin/applications/caches) $(if $(filter SpringSession% AddedLatency%,$(NAME)),jar bin/applications/java bin/applications/reactive) ## run a benchmark, or list them (NAME=Speed ARGS="-benchtime 5x" BEFORE=another/klatch)
 	@$(GOENV) test/bench/run.sh '$(NAME)' $(ARGS) $(if $(BEFORE),-before $(abspath $(BEFORE)))
 
 ##@ Packaging and deployment

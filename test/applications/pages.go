@@ -22,11 +22,26 @@ import (
 //
 //	GET    /page?keys=A,B[&many=1]   reads the keys in turn, or with one call, and returns their versions as JSON
 //	DELETE /page[?key=]              invalidates a key, or the whole cache
-//	POST   /user?name=               logs in; only with SESSIONS=klatch, whose connections the caches then share
-//	GET    /user                     returns the name of the user
+//	POST   /call?op=&prefix=&count=  calls the cache for the keys prefix0, prefix1 and so on, and returns a number
 //
 // The parameter cache selects another cache than "products". A load passes the page's query on to the catalog, with
-// only the missing keys.
+// only the missing keys. With invalidate=KEY, a page also invalidates that key.
+//
+// The values of /call are not from the catalog: each is a random text whose length is the parameter size. The ops are:
+//
+//	get                       reads without a load function, and returns the number of hits
+//	load                      reads with a load function, and returns the number of loads
+//	set, delete, invalidate   return 0
+//	none                      returns 0, and makes no call
+//
+// SESSIONS selects a session store: klatch, redis or memory. It adds these routes:
+//
+//	POST     /session          creates a session with a counter and 20 attributes of 100 bytes
+//	GET, PUT /session          returns the counter, which PUT increments; fails without a session
+//	GET, PUT /session/page?…   reads or increments the counter, and then does what GET /page does
+//	POST     /user?name=       logs in
+//	GET      /user             returns the name of the user
+//	DELETE   /user             logs out
 var ExpressPages = Application{Name: "express-pages", Command: expressPagesCommand}
 
 func expressPagesCommand(t testing.TB, s *Server) *exec.Cmd {
@@ -37,8 +52,9 @@ func expressPagesCommand(t testing.TB, s *Server) *exec.Cmd {
 	return cmd
 }
 
-// DjangoPages is like [ExpressPages], without the routes below /user and the parameter cache. With the parameter put=1,
-// a page does not give the cache a load function: it gets each key, and puts it after a miss.
+// DjangoPages is like [ExpressPages], without GET /user and the parameter cache. With the parameter put=1, a page does
+// not give the cache a load function: it gets each key, and puts it after a miss. /call has two more ops: zero creates
+// counters, and incr increments them and returns the last sum.
 var DjangoPages = Application{Name: "django-pages", Command: djangoPagesCommand}
 
 func djangoPagesCommand(t testing.TB, s *Server) *exec.Cmd {
@@ -46,18 +62,31 @@ func djangoPagesCommand(t testing.TB, s *Server) *exec.Cmd {
 		"gunicorn", s.threadsFlag(), "--keep-alive", keepAliveSeconds, "--bind", s.Address, "pages:wsgi")
 }
 
-// SpringPages is like [DjangoPages], on Spring MVC and Tomcat. It can neither read many keys with one call, nor
-// invalidate the whole cache. Spring Boot's own variables select its library, as in SPRING_CACHE_TYPE=caffeine.
-var SpringPages = Application{Name: "spring-pages", Command: springPagesCommand}
+// SpringPages is like [DjangoPages], on Spring MVC and Tomcat. It has no counters, no calls for many keys, and cannot
+// invalidate the whole cache. Spring Boot's own variables select its library, as in SPRING_CACHE_TYPE=caffeine. Its
+// sessions are Tomcat's own, in memory.
+var SpringPages = springPages("--klatch.sessions.enabled=false", "spring-session")
 
-func springPagesCommand(t testing.TB, s *Server) *exec.Cmd {
+// These are like [SpringPages], with the sessions on Spring Session.
+var (
+	SpringPagesOnRedis  = springPages("--klatch.sessions.enabled=false")
+	SpringPagesOnKlatch = springPages("--klatch.user-attribute=user", "redis", "lettuce")
+)
+
+// springPages returns the application with one more setting, and without some libraries, as for stackJars.
+func springPages(setting string, without ...string) Application {
+	return Application{Name: "spring-pages", Command: func(t testing.TB, s *Server) *exec.Cmd {
+		return springPagesCommand(t, s, setting, without)
+	}}
+}
+
+func springPagesCommand(t testing.TB, s *Server, setting string, without []string) *exec.Cmd {
 	caffeine := find(t, "bin/alternatives/java/caffeine-*.jar")
-	classPath := append(stackJars(t, "tomcat3", "spring-security", "spring-session"),
+	classPath := append(stackJars(t, "tomcat3", append(without, "spring-security")...),
 		caffeine, find(t, clientJar), testcluster.Binary(t, "applications/caches"))
 	cmd := exec.Command("java", "-Xmx256m", "-cp", strings.Join(classPath, ":"), "-Djava.io.tmpdir="+t.TempDir(),
 		"-XX:-UseDynamicNumberOfCompilerThreads", // the benchmark watches their CPU time, so none may exit
-		"caches.Pages", "--spring.application.name=pages", "--klatch.sessions.enabled=false",
-		"--server.tomcat.max-keep-alive-requests=-1",
+		"caches.Pages", "--spring.application.name=pages", setting, "--server.tomcat.max-keep-alive-requests=-1",
 		"--server.address="+s.host(), "--server.port="+testcluster.Port(s.Address))
 	cmd.Dir = t.TempDir()
 	return cmd
@@ -72,6 +101,7 @@ type Catalog struct {
 	mu       sync.Mutex
 	versions map[string]int
 	loads    map[string]int
+	allLoads int
 }
 
 // StartCatalog serves a catalog until the test ends. All keys exist, and start at version 0.
@@ -96,6 +126,7 @@ func (c *Catalog) serve(w http.ResponseWriter, r *http.Request) {
 	c.mu.Lock()
 	for key := range strings.SplitSeq(r.FormValue("keys"), ",") {
 		c.loads[key]++
+		c.allLoads++
 		values[key] = fmt.Appendf(nil, `{"key":%q,"version":%d,"rows":%s}`, key, c.versions[key], rows)
 	}
 	c.mu.Unlock()
@@ -112,6 +143,13 @@ func (c *Catalog) Change(key string) int {
 	defer c.mu.Unlock()
 	c.versions[key]++
 	return c.versions[key]
+}
+
+// AllLoads is like [Catalog.Loads] for all keys.
+func (c *Catalog) AllLoads() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.allLoads
 }
 
 // Loads returns how many loads of the keys have begun.

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/prometheus/procfs"
+	"golang.org/x/sys/unix"
 
 	"klatch/internal/loadgen"
 	"klatch/internal/testkit/pgtest"
@@ -313,8 +314,16 @@ func familyCPUSeconds(b *testing.B, pids []int) (sum float64) {
 	for _, process := range all {
 		stat, _ := process.Stat() // zero if the process has just exited
 		if slices.Contains(pids, stat.PID) || slices.Contains(pids, stat.PPID) {
-			sum += stat.CPUTime()
+			sum += processCPUTime(stat.PID).Seconds()
 		}
 	}
 	return sum
+}
+
+// processCPUTime reads the clock of clock_getcpuclockid(3), because /proc counts only whole ticks of 10 ms.
+func processCPUTime(pid int) time.Duration {
+	const schedulerClock = 2
+	var used unix.Timespec
+	_ = unix.ClockGettime(int32(^pid<<3|schedulerClock), &used) // zero if the process has just exited
+	return time.Duration(used.Nano())
 }

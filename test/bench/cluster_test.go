@@ -11,7 +11,7 @@ import (
 
 var (
 	before = flag.String("before", "", "absolute `path` of another klatch binary, to compare with")
-	nodes  = flag.Int("nodes", 1, "cluster size for Speed, Sizes, LargeSessions and Cost/light: 1, or 3 or more")
+	nodes  = flag.Int("nodes", 1, "cluster size for Speed, Sizes, LargeSessions, Calls and Cost/light: 1, or 3 or more")
 )
 
 // build is a klatch binary.

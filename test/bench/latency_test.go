@@ -63,9 +63,16 @@ func BenchmarkAddedLatency(b *testing.B) {
 // distantKlatch starts a cluster, and returns the environment variable that reaches it through the network's delay.
 // The nodes reach each other without that delay.
 func distantKlatch(b *testing.B, size int) string {
+	l := new(link)
+	l.delay.Store(int64(networkDelay))
+	return l.toNodes(b, startKlatch(b, size))
+}
+
+// toNodes returns the environment variable that reaches a cluster through the link.
+func (l *link) toNodes(b *testing.B, cluster testcluster.Cluster) string {
 	var urls []string
-	for _, n := range startKlatch(b, size) {
-		urls = append(urls, "http://"+startDelay(b, "tcp", n.API, networkDelay))
+	for _, n := range cluster {
+		urls = append(urls, "http://"+l.to(b, "tcp", n.API))
 	}
 	return "KLATCH_NODES=" + strings.Join(urls, ",")
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"net/http"
 	"os"
@@ -39,6 +40,7 @@ func benchmarkExpressCaches(b *testing.B) {
 	caches := []cachingSite{
 		startPages(b, app, "Keyv on Redis", redisPID, "CACHE=keyv", onRedis),
 		startPages(b, app, "Keyv on klatch", pids(cluster), "CACHE=keyv", "REDIS_URL=redis://"+cluster[0].Redis),
+		startPages(b, app, "node-redis with client-side caching", redisPID, "CACHE=tracking", onRedis),
 		startPages(b, app, "bentocache", redisPID, "CACHE=bentocache", onRedis),
 		startPages(b, app, "klatch", pids(cluster), "CACHE=klatch", "KLATCH_NODES="+nodeURLs(cluster)),
 	}
@@ -100,29 +102,58 @@ type cachingSite struct {
 func startPages(b *testing.B, app applications.Application, name string, store []int, env ...string) cachingSite {
 	s := cachingSite{Catalog: applications.StartCatalog(b), name: name, store: store}
 	for range 2 {
-		s.servers = append(s.servers, app.StartAlone(b, append(env, "CATALOG="+s.URL)...))
+		s.startServer(b, app, env)
 	}
 	return s
 }
 
+func (s *cachingSite) startServer(b *testing.B, app applications.Application, env []string) {
+	s.servers = append(s.servers, app.StartAlone(b, append(env, "CATALOG="+s.URL)...))
+}
+
 // pageClient is one connection to a server of a cachingSite.
-type pageClient struct{ loadgen.Conn }
+type pageClient struct {
+	loadgen.Conn
+	cookies map[string]string
+}
 
 func (s cachingSite) connect(b *testing.B, server int) *pageClient {
-	c := &pageClient{loadgen.Conn{Address: s.servers[server].Address, Timeout: testcluster.Timeout}}
+	c := &pageClient{
+		Conn:    loadgen.Conn{Address: s.servers[server].Address, Timeout: testcluster.Timeout},
+		cookies: map[string]string{},
+	}
 	b.Cleanup(c.Close)
 	return c
 }
 
 func (c *pageClient) send(method, query string) (body []byte, err error) {
-	err = c.Send(method, "/page?"+query, "", func(response *http.Response) (err error) {
+	return c.request(method, "/page?"+query)
+}
+
+func (c *pageClient) request(method, target string) (body []byte, err error) {
+	err = c.Send(method, target, "", func(response *http.Response) (err error) {
+		c.keep(response.Cookies())
 		body, err = io.ReadAll(response.Body)
 		if response.StatusCode != http.StatusOK {
-			return fmt.Errorf("%s %.100s: %s: %s", method, query, response.Status, body)
+			return fmt.Errorf("%s %.100s: %s: %s", method, target, response.Status, body)
 		}
 		return err
 	})
 	return body, err
+}
+
+// keep adds cookies to the later requests, and removes those that have expired.
+func (c *pageClient) keep(cookies []*http.Cookie) {
+	if len(cookies) == 0 {
+		return
+	}
+	for _, cookie := range cookies {
+		c.cookies[cookie.Name] = cookie.Name + "=" + cookie.Value
+		if cookie.MaxAge < 0 {
+			delete(c.cookies, cookie.Name)
+		}
+	}
+	c.Header = "Host: bench.test\r\nCookie: " + strings.Join(slices.Collect(maps.Values(c.cookies)), "; ") + "\r\n"
 }
 
 // read returns the versions that a page has read.

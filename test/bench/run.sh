@@ -48,6 +48,7 @@ ReplicationCost)
 	for dir in $dirs; do
 		benchtime=3s
 		[ "$dir" != test/bench/ ] || benchtime=15x # rounds
+		[[ ! $name =~ ^(RealPage|Calls) ]] || benchtime=7x
 		[[ ! $name =~ ^(CacheChurn|Fleet|Losses|Millions) ]] || benchtime=1x
 		run "$dir" "$name" -v -benchtime $benchtime "$@"
 	done

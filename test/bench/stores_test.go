@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -84,14 +85,47 @@ func couchbaseStores() remoteStore {
 
 // startDelay starts a TCP proxy that delays the responses of a server, and returns its address.
 func startDelay(b *testing.B, network, address string, delay time.Duration) string {
+	l := new(link)
+	l.delay.Store(int64(delay))
+	return l.to(b, network, address)
+}
+
+// link is the network between a client and its servers.
+type link struct {
+	delay      atomic.Int64 // of a response, as a [time.Duration]
+	roundTrips atomic.Int64 // requests that were in flight on one connection at the same time count once
+}
+
+// to starts a TCP proxy for a server, and returns its address.
+func (l *link) to(b *testing.B, network, address string) string {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	check(b, err)
 	dial := func() (net.Conn, error) {
 		conn, err := net.Dial(network, address)
-		return serverConn{conn, listener.Addr()}, err
+		return serverConn{&countedConn{Conn: conn, link: l}, listener.Addr()}, err
 	}
-	testkit.Relay(b, listener, dial, func() time.Duration { return delay })
+	testkit.Relay(b, listener, dial, func() time.Duration { return time.Duration(l.delay.Load()) })
 	return listener.Addr().String()
+}
+
+// countedConn is a connection to a server. It counts a round trip whenever the server begins to respond.
+type countedConn struct {
+	net.Conn
+	link    *link
+	waiting atomic.Bool
+}
+
+func (c *countedConn) Write(p []byte) (int, error) {
+	c.waiting.Store(true)
+	return c.Conn.Write(p)
+}
+
+func (c *countedConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if n > 0 && c.waiting.Swap(false) {
+		c.link.roundTrips.Add(1)
+	}
+	return n, err
 }
 
 // serverConn puts the port of the proxy into Couchbase's cluster map, which would otherwise lead the client around it.

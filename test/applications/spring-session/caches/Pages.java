@@ -1,13 +1,19 @@
 package caches;
 
 import jakarta.servlet.http.HttpServletRequest;
+import jakarta.servlet.http.HttpSession;
 import java.io.Serializable;
+import java.util.HexFormat;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Function;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnProperty;
+import org.springframework.cache.Cache;
 import org.springframework.cache.CacheManager;
 import org.springframework.cache.annotation.CacheEvict;
 import org.springframework.cache.annotation.Cacheable;
@@ -19,6 +25,8 @@ import org.springframework.core.ParameterizedTypeReference;
 import org.springframework.http.client.SimpleClientHttpRequestFactory;
 import org.springframework.web.bind.annotation.DeleteMapping;
 import org.springframework.web.bind.annotation.GetMapping;
+import org.springframework.web.bind.annotation.PostMapping;
+import org.springframework.web.bind.annotation.RequestMapping;
 import org.springframework.web.bind.annotation.RequestParam;
 import org.springframework.web.bind.annotation.RestController;
 import org.springframework.web.client.RestClient;
@@ -67,10 +75,13 @@ public class Pages {
     }
   }
 
+  private final Map<Integer, String> textsBySize = new ConcurrentHashMap<>();
   private final Products products;
+  private final CacheManager caches;
 
-  Pages(Products products) {
+  Pages(Products products, CacheManager caches) {
     this.products = products;
+    this.caches = caches;
   }
 
   public static void main(String[] args) {
@@ -90,13 +101,85 @@ public class Pages {
   void ready() {}
 
   @GetMapping("/page")
-  List<Integer> page(@RequestParam("keys") String keys, @RequestParam(name = "put", required = false) String put) {
+  List<Integer> page(HttpServletRequest request) {
+    String put = request.getParameter("put");
     Function<String, Product> read = put == null ? products::getOrLoad : products::getAndPut;
-    return List.of(keys.split(",")).stream().map(read).map(Product::version).toList();
+    var versions = List.of(request.getParameter("keys").split(",")).stream().map(read).map(Product::version).toList();
+    String invalidated = request.getParameter("invalidate");
+    if (invalidated != null) {
+      products.evict(invalidated);
+    }
+    return versions;
   }
 
   @DeleteMapping("/page")
   void invalidate(@RequestParam("key") String key) {
     products.evict(key);
+  }
+
+  @PostMapping("/call")
+  int call(@RequestParam Map<String, String> query) {
+    Cache cache = caches.getCache("products");
+    String value = textsBySize.computeIfAbsent(Integer.valueOf(query.get("size")), Pages::randomText);
+    int count = Integer.parseInt(query.get("count"));
+    var result = new AtomicInteger();
+    for (int i = 0; i < count; i++) {
+      String key = query.get("prefix") + i;
+      switch (query.get("op")) {
+        case "get" -> result.addAndGet(cache.get(key) == null ? 0 : 1);
+        case "load" -> cache.get(key, () -> {
+          result.incrementAndGet();
+          return value;
+        });
+        case "set" -> cache.put(key, value);
+        case "delete", "invalidate" -> cache.evict(key);
+        default -> {}
+      }
+    }
+    return result.get();
+  }
+
+  @PostMapping("/session")
+  int createSession(HttpSession session) {
+    for (int i = 0; i < 20; i++) {
+      session.setAttribute("a" + i, randomText(100));
+    }
+    session.setAttribute("counter", 0);
+    return 0;
+  }
+
+  @RequestMapping("/session")
+  int useSession(HttpServletRequest request) {
+    HttpSession session = request.getSession(false);
+    int counter = (Integer) session.getAttribute("counter");
+    if (request.getMethod().equals("PUT")) {
+      counter++;
+      session.setAttribute("counter", counter);
+    }
+    return counter;
+  }
+
+  @RequestMapping("/session/page")
+  List<Integer> sessionPage(HttpServletRequest request) {
+    useSession(request);
+    return page(request);
+  }
+
+  /** Does to the session what Spring Security's login does. */
+  @PostMapping("/user")
+  void login(HttpServletRequest request) {
+    request.changeSessionId();
+    request.getSession().setAttribute("user", request.getParameter("name"));
+  }
+
+  @DeleteMapping("/user")
+  void logout(HttpServletRequest request) {
+    request.getSession(false).invalidate();
+  }
+
+  private static String randomText(int length) {
+    var bytes = new byte[length];
+    ThreadLocalRandom.current().nextBytes(bytes);
+    return HexFormat.of().formatHex(bytes).substring(0, length);
   }
 }
