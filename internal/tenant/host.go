@@ -3,6 +3,7 @@ package tenant
 import (
 	"fmt"
 	"net/netip"
+	"regexp"
 	"strings"
 	"unicode/utf8"
 
@@ -15,7 +16,11 @@ import (
 const wildcard = "*."
 
 // names converts internationalized names to ASCII. It allows underscores, which occur in some real host names.
-var names = idna.New(idna.MapForLookup(), idna.BidiRule(), idna.StrictDomainName(false), idna.VerifyDNSLength(true))
+// It lacks idna.VerifyDNSLength, which refuses a trailing dot with the Unicode tables of Go 1.27.
+var names = idna.New(idna.MapForLookup(), idna.BidiRule(), idna.StrictDomainName(false))
+
+// longLabel matches a label of more than the 63 bytes that DNS allows.
+var longLabel = regexp.MustCompile(`[^.]{64}`)
 
 // ParseHost parses a tenant's host: a name, a wildcard such as *.example.com, or an IP address. It normalizes the host
 // as authority.Name does for requests: lower case, with A-labels (RFC 5891), and without a port or trailing dot.
@@ -33,7 +38,7 @@ func ParseHost(text string) (string, error) {
 	}
 	name := authority.Name(parsed)
 	_, notIP := netip.ParseAddr(name)
-	if err != nil || name == "" || isWildcard && notIP == nil {
+	if err != nil || name == "" || longLabel.MatchString(name) || (isWildcard && notIP == nil) {
 		return "", fmt.Errorf(
 			"%w: host %.80q is neither a name, such as shop.example.com or *.example.com, nor an IP address",
 			ErrInvalid, text)

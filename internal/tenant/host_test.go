@@ -61,7 +61,7 @@ func TestFindNormalizesHosts(t *testing.T) {
 
 func TestParseHostRejectsInvalid(t *testing.T) {
 	for _, text := range []string{
-		"", "*", "*.", "a b", "https://shop.example.com", "a/b", "*.*.example.com", "a..b",
+		"", "*", "*.", "a b", "https://shop.example.com", "a/b", "*.*.example.com", "a..b", "a.b..", ".",
 		strings.Repeat("a.", 200), strings.Repeat("a", 64) + ".com",
 		"*.192.0.2.7:80:1", "192.0.2.7:http", "[::1]8080", "*.::1", "*.192.0.2.7",
 	} {

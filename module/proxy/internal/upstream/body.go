@@ -15,7 +15,7 @@ import (
 const peekBytes = 2<<10 + 1
 
 func (a *attempt) peek(timeout time.Duration) error {
-	timer := time.AfterFunc(timeout, func() { a.body.Close() })
+	timer := time.AfterFunc(timeout, a.timeOut)
 	a.peeked = make([]byte, min(a.response.ContentLength, peekBytes))
 	_, err := io.ReadFull(a.body, a.peeked)
 	if !timer.Stop() {
@@ -23,6 +23,9 @@ func (a *attempt) peek(timeout time.Duration) error {
 	}
 	return err
 }
+
+// timeOut interrupts a Read. Closing the body would not do so at once: from Go 1.27, net/http first tries to drain it.
+func (a *attempt) timeOut() { a.delivery.cancel(os.ErrDeadlineExceeded) }
 
 // Read implements io.Reader.
 func (a *attempt) Read(p []byte) (n int, err error) {
@@ -145,7 +148,7 @@ func (r *resumingBody) resume(cause error) bool {
 		a.Close()
 		return false
 	}
-	timer := time.AfterFunc(c.pool.client.opts.Timeout, func() { a.Close() })
+	timer := time.AfterFunc(c.pool.client.opts.Timeout, a.timeOut)
 	var digest maphash.Hash
 	digest.SetSeed(r.digest.Seed())
 	_, err := io.CopyN(&digest, a, r.length)
