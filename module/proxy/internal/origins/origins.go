@@ -45,7 +45,8 @@ func Parse(texts ...string) (*List, error) {
 		}
 		base := u
 		if u.Scheme == Unix {
-			u, base = &url.URL{Scheme: Unix, Path: u.Path, OmitHost: true}, &url.URL{Scheme: "http", Host: "localhost"}
+			u = &url.URL{Scheme: Unix, Path: u.Path, OmitHost: true}
+			base = &url.URL{Scheme: "http", Host: "localhost"}
 		}
 		if l.base == nil {
 			l.base = base
@@ -65,7 +66,8 @@ func Parse(texts ...string) (*List, error) {
 	if l.urls == nil {
 		return nil, nil
 	}
-	l.text, l.servers = strings.Join(canonical, ","), strings.Join(servers, ",")
+	l.text = strings.Join(canonical, ",")
+	l.servers = strings.Join(servers, ",")
 	return &l, nil
 }
 
@@ -76,8 +78,8 @@ var nextURL = regexp.MustCompile(`[\s,;]+(\w+://|` + Unix + `:)`)
 func split(texts []string) (urls []string) {
 	for _, text := range texts {
 		for line := range strings.Lines(nextURL.ReplaceAllString(text, "\n$1")) {
-			if line = strings.TrimSpace(line); line != "" {
-				urls = append(urls, line)
+			if trimmed := strings.TrimSpace(line); trimmed != "" {
+				urls = append(urls, trimmed)
 			}
 		}
 	}
