@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -36,8 +37,7 @@ type connector struct {
 // timeout.
 func parse(url string) (store.Connector, error) {
 	_, rest, _ := strings.Cut(url, "://")
-	login, _, hasLogin := strings.Cut(rest, "@")
-	if hasLogin && strings.Contains(login, ":") || strings.Contains(strings.ToLower(rest), "password=") {
+	if hasPassword(rest) {
 		return nil, fmt.Errorf("%w: the URL must not hold a password, which logs and process lists would show: %s",
 			store.ErrInvalid, whereCredentials)
 	}
@@ -67,6 +67,17 @@ func parse(url string) (store.Connector, error) {
 		return nil, err
 	}
 	return c, nil
+}
+
+// portAndQuery matches the end of a URL that has a port, a database and parameters.
+var portAndQuery = regexp.MustCompile(`:\d+/[^:@?]*\?\w+=.*`)
+
+// hasPassword reports whether a URL without its scheme seems to hold a password. People rarely escape one, so it may
+// contain any character. The user may contain an @ too, as in ann@server:PASSWORD@HOST or HOST:5432/DB?user=ann@server.
+func hasPassword(rest string) bool {
+	address := portAndQuery.ReplaceAllString(rest, "")
+	login := address[:strings.LastIndex(address, "@")+1]
+	return strings.Contains(login, ":") || strings.Contains(strings.ToLower(rest), "password=")
 }
 
 // Open implements store.Connector.

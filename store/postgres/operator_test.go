@@ -122,3 +122,22 @@ func TestNewConnectionsUseCurrentPassword(t *testing.T) {
 		return err
 	})
 }
+
+func TestParseTellsAPasswordFromAUserWithAnAtSign(t *testing.T) {
+	for _, password := range []string{"hunter2", "a?hunter2", "a@hunter2", "%hunter2", "12/hunter2", "a/b?c=hunter2"} {
+		for _, user := range []string{"app", "app@server"} {
+			url := "postgres://" + user + ":" + password + "@db1:5432/shop?sslmode=require"
+			_, err := store.Parse(url)
+			if err == nil || !strings.Contains(err.Error(), "must not hold a password") {
+				t.Errorf("Parse(%q) = %v, want a refusal of the password", url, err)
+			}
+		}
+	}
+	for _, url := range []string{
+		"postgres://db1:5432/shop?user=app@server", "postgres://app@db1:5432,db2:5432/shop?application_name=a@b",
+	} {
+		if _, err := store.Parse(url); err != nil {
+			t.Errorf("Parse(%q) = %v, want no error", url, err)
+		}
+	}
+}
