@@ -22,7 +22,7 @@ const (
 // part of the embedded store. Its host may then be switched off.
 func (s *Service) AwaitStopped(ctx context.Context, name string) error {
 	for draining := time.Now(); ; {
-		members := s.members(s.Node.StoreMembers())
+		members := s.Members()
 		i := slices.IndexFunc(members, func(m Member) bool { return m.Name == name })
 		_, own := s.Node.Ready()
 		switch {

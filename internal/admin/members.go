@@ -46,6 +46,9 @@ type Member struct {
 	StorePart
 }
 
+// Down reports whether the member has stopped or failed.
+func (m Member) Down() bool { return m.State == Stopped || m.State == failed }
+
 // Status returns this node's status.
 func (s *Service) Status(ctx context.Context) Status {
 	holders := s.Node.StoreMembers()
@@ -54,6 +57,9 @@ func (s *Service) Status(ctx context.Context) Status {
 		FaultTolerance: faultTolerance(holders),
 	}
 }
+
+// Members returns the members as [Service.Status] lists them. It does not block.
+func (s *Service) Members() []Member { return s.members(s.Node.StoreMembers()) }
 
 // members returns the members of the cluster, together with the holders of the embedded store's data.
 func (s *Service) members(holders []embedding.Member) []Member {

@@ -71,6 +71,13 @@ type Membership struct {
 
 // RemoveMember implements admin.Cluster. It also removes the node from the embedded store, if it was a member.
 func (m Membership) RemoveMember(ctx context.Context, name string) error {
+	// A refusal must change nothing. A node in the minority of a partition serves nothing from memory, because the
+	// failed nodes may still write. It would serve again if gossip had forgotten them.
+	if checker, ok := m.store.(embedding.RemovalChecker); ok {
+		if err := checker.CheckRemoval(name); err != nil {
+			return err
+		}
+	}
 	err := m.Cluster.RemoveMember(ctx, name)
 	members, ok := m.store.(store.Peered)
 	if !ok || err != nil && !errors.Is(err, cluster.ErrNotMissed) {

@@ -36,6 +36,7 @@ import (
 	"klatch/internal/telemetry/vitals"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
+	"klatch/store/embedding"
 	"klatch/store/memory"
 )
 
@@ -143,6 +144,8 @@ func (f *fakeCluster) modulePages() page.Set {
 type fakeNode struct{ agent.Node }
 
 func (fakeNode) Name() string { return "n1" }
+
+func (fakeNode) StoreMembers() []embedding.Member { return nil }
 
 // serve returns a console without background tasks.
 func serve(service *admin.Service, more page.Set) *console {

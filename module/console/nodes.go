@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"klatch/internal/admin"
@@ -15,15 +16,29 @@ import (
 type row struct {
 	admin.Node
 	load
+	Listed admin.Member // as klatch members shows it; set only on the Nodes page
 }
 
+// listNodes lists the same nodes as klatch members. A stopped voter of the embedded store is among them, although it
+// has left gossip.
 func listNodes(r page.Request) (any, error) {
-	return rowsOf(r.Admin.Nodes(r.Context()), time.Now()), nil
+	reported := map[string]admin.Node{}
+	for _, n := range r.Admin.Nodes(r.Context()) {
+		reported[n.Name] = n
+	}
+	var rows []row
+	for _, m := range r.Admin.Members() {
+		n := reported[m.Name]
+		n.Name = m.Name
+		n.Address = m.Address
+		rows = append(rows, row{Node: n, load: loadOf(n, time.Now()), Listed: m})
+	}
+	return rows, nil
 }
 
 func rowsOf(nodes []admin.Node, now time.Time) (rows []row) {
 	for _, n := range nodes {
-		rows = append(rows, row{n, loadOf(n, now)})
+		rows = append(rows, row{Node: n, load: loadOf(n, now)})
 	}
 	return rows
 }
@@ -47,18 +62,23 @@ func drain(r page.Request) (page.Plan, error) {
 }
 
 func removeMember(r page.Request) (page.Plan, error) {
-	n, err := r.Admin.Member(r.Query.Get("node"))
-	if n.Alive {
-		err = fmt.Errorf("node %s is alive: drain it", n.Name)
+	name := r.Query.Get("node")
+	members := r.Admin.Members()
+	i := slices.IndexFunc(members, func(m admin.Member) bool { return m.Name == name })
+	if i < 0 {
+		return page.Plan{}, fmt.Errorf("there is no node %.40q", name)
+	}
+	if !members[i].Down() {
+		return page.Plan{}, fmt.Errorf("node %s is alive: drain it", name)
 	}
 	return page.Plan{
-		Title: "Remove " + n.Name + "?",
+		Title: "Remove " + name + "?",
 		Text: "Do this only if the node is gone for good: after a pause or a partition, it rejoins by itself. " +
 			"The other nodes stop trying to reconnect to it. If it is restarted, it joins as a new node.",
-		Do:   "Remove " + n.Name,
-		Done: n.Name + " was removed.",
-		Run:  func() (string, error) { return "", r.Admin.Cluster.RemoveMember(r.Context(), n.Name) },
-	}, err
+		Do:   "Remove " + name,
+		Done: name + " was removed.",
+		Run:  func() (string, error) { return "", r.Admin.Cluster.RemoveMember(r.Context(), name) },
+	}, nil
 }
 
 func setLogLevel(r page.Request) (page.Plan, error) {

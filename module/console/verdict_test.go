@@ -27,7 +27,7 @@ func TestFailedNodeIsShownAsFailed(t *testing.T) {
 func TestNodesPageShowsUsageOfIdleNode(t *testing.T) {
 	n := admin.Node{Member: cluster.Member{Name: "n1", Alive: true}}
 	n.Samples = []vitals.Sample{{CPU: vitals.Interval / 250, Memory: 64 << 20}}
-	rows := []row{{n, loadOf(n, time.Now())}}
+	rows := []row{{Node: n, load: loadOf(n, time.Now())}}
 	got, err := request{console: withoutCluster()}.render("nodes", "main", frame{Data: rows})
 	for _, want := range []string{"0.4 % of one core", "64 MiB"} {
 		if !strings.Contains(got, want) {

@@ -4,15 +4,35 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"klatch/internal/clock"
 	"klatch/internal/platform/silence"
 	"klatch/store"
+	"klatch/store/embedding"
 	"klatch/store/internal/remote"
 )
 
-var _ store.Peered = (*nodeStore)(nil)
+var (
+	_ store.Peered             = (*nodeStore)(nil)
+	_ embedding.RemovalChecker = (*nodeStore)(nil)
+)
+
+// CheckRemoval implements embedding.RemovalChecker.
+func (s *nodeStore) CheckRemoval(node string) error {
+	peers := s.KnownPeers()
+	absent := lostQuorum(peers)
+	if len(absent) > 0 && slices.Contains(remote.Names(peers, isMissing), node) {
+		return s.refuseRemoval(absent)
+	}
+	return nil
+}
+
+// refuseRemoval returns the error of a removal while the absent voters leave the store without a quorum.
+func (s *nodeStore) refuseRemoval(absent []string) error {
+	return &store.RefusedError{Reason: s.explainNoQuorum(absent), Cause: errors.New("a removal needs a quorum too")}
+}
 
 // RemoveMember implements store.Peered. The leader then promotes a spare without waiting for Peering.ReplaceAfter.
 func (s *nodeStore) RemoveMember(ctx context.Context, node string) (bool, error) {
@@ -25,10 +45,7 @@ func (s *nodeStore) RemoveMember(ctx context.Context, node string) (bool, error)
 			continue
 		}
 		if !hasQuorum(peers, lives) {
-			absent := remote.Names(peers, isVoter, not(lives))
-			return false, &store.RefusedError{
-				Reason: s.explainNoQuorum(absent), Cause: errors.New("a removal needs a quorum too"),
-			}
+			return false, s.refuseRemoval(remote.Names(peers, isVoter, not(lives)))
 		}
 		// etcd applies no write until the Raft streams to the removed member have ended. Those to a dead host end only
 		// once they have been silent for a while. The host may have died up to one poll after its last reply.

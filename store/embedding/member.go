@@ -18,3 +18,9 @@ type Lister interface {
 	// Members returns the members of the store. It does not block.
 	Members() []Member
 }
+
+// RemovalChecker is a Conn of the embedded store that can tell in advance that it would refuse to remove a member.
+type RemovalChecker interface {
+	// CheckRemoval returns the refusal that RemoveMember of store.Peered is known to return. It does not block.
+	CheckRemoval(node string) error
+}

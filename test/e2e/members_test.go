@@ -77,3 +77,32 @@ func TestDrainWaitFailsWithoutAHandover(t *testing.T) {
 		t.Error("the node's exit status = 0, want a failure too")
 	}
 }
+
+func TestMembersRemoveChangesNothingWithoutAQuorum(t *testing.T) {
+	t.Parallel()
+	all := startEmbedded(t)
+	all[1].Kill()
+	all[2].Kill()
+	const bothFailed = `(?s)no quorum.*n2 and n3: they crashed`
+	all[0].awaitOutput(t, bothFailed, "status")
+	for _, name := range []string{"n2", "n3"} {
+		if code, _, stderr := all[0].command("members", "remove", name); !strings.Contains(stderr, "no quorum") {
+			t.Errorf("members remove %s: exit status %d: %s, want a refusal", name, code, stderr)
+		}
+	}
+	all[0].awaitOutput(t, bothFailed, "status")
+}
+
+func TestConsoleListsAndRemovesAStoppedVoter(t *testing.T) {
+	t.Parallel()
+	all := startEmbedded(t)
+	if code, stdout, stderr := all[2].command("drain", "--wait"); code != 0 {
+		t.Fatalf("drain --wait: exit status %d: %s%s", code, stdout, stderr)
+	}
+	o := openConsole(t, all, "/nodes")
+	o.reloadUntil("/nodes", "main", `(?s)leader, lag \d+.*n3\s+stopped.*voter`)
+	o.shoot("stopped-voter")
+	o.click("#n3 .button")
+	o.accept("Remove n3")
+	all[0].awaitOutput(t, `^NAME.*\nn1 .*\nn2 .*\nThe data is on n1 and n2\.`, "members")
+}

@@ -100,16 +100,21 @@ func (c *conn) Describe(context.Context) string {
 	return "The data is on " + strings.Join(Names(c.KnownPeers()), ", ") + ". This node is a client."
 }
 
-// RemoveMember implements store.Peered. A client cannot change the membership.
+// RemoveMember implements store.Peered.
 func (c *conn) RemoveMember(_ context.Context, node string) (bool, error) {
+	return false, c.CheckRemoval(node)
+}
+
+// CheckRemoval implements embedding.RemovalChecker. A client cannot change the membership.
+func (c *conn) CheckRemoval(node string) error {
 	if slices.ContainsFunc(c.KnownPeers(), func(p Peer) bool { return p.Name == node }) {
-		return false, &store.RefusedError{
+		return &store.RefusedError{
 			Reason: fmt.Sprintf("this node is a client, and %s holds data: run klatch members remove %[1]s on a server",
 				node),
 			Cause: errors.ErrUnsupported,
 		}
 	}
-	return false, nil
+	return nil
 }
 
 // Measure implements store.Peered.
