@@ -114,6 +114,9 @@ func TestCasinoKeepsTheFocus(t *testing.T) {
 		press("\r")
 	}
 
+	p.act("#lobby", `location.hash = "100%"`) // a mistyped address
+	p.act("#lobby", "window.old = true; location.reload()")
+	p.act("#lobby", `if (window.old) throw Error("the page has not reloaded")`)
 	enter("#tables a:has(.card)")
 	p.waitFor("#status", "Place your bet")
 	wantFocus("#table")

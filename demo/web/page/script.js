@@ -157,7 +157,8 @@ function say(table, seat) {
 	return seat ? "Place your bet" : table.seats.length >= 5 ? "All seats are taken. You can watch" : "Take a seat to play";
 }
 
-const here = () => decodeURIComponent(location.hash.slice(1));
+// here returns the table in the address. A mistyped one leads to the lobby.
+const here = () => latest?.tables.find(table => location.hash === "#" + encodeURIComponent(table.name))?.name ?? "";
 
 function render() {
 	if (!latest) return;
