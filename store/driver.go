@@ -46,8 +46,8 @@ type NetworkConnector interface {
 
 // OfflineChecker is a Connector that can find some misconfigurations without a connection.
 type OfflineChecker interface {
-	// Check returns the error that Open would return for the options and for the files that the URL names.
-	Check(opts OpenOptions) error
+	// CheckOffline returns the error that Open would return for the options and for the files that the URL names.
+	CheckOffline(opts OpenOptions) error
 }
 
 // NoSnapshots is a Connector whose store is known not to be a [Snapshotter], even before it is open.

@@ -58,6 +58,17 @@ func TestEmptyFlagDoesNotEraseAValue(t *testing.T) {
 		"--secret-file is empty, and would erase KLATCH_SECRET_FILE")
 }
 
+func TestEmptyValueDoesNotEraseTheDefaultOfAList(t *testing.T) {
+	inDirWith(t, map[string]string{"klatch.yaml": "session.independent: []\n"})
+	wantRefusal(t, strings.Fields("check config --session.independent="),
+		"--session.independent is empty, and would erase the default")
+	t.Setenv("KLATCH_SESSION_INDEPENDENT", "")
+	wantRefusal(t, strings.Fields("check config"), "KLATCH_SESSION_INDEPENDENT is empty", "session.independent: []")
+	if got, err := printed(t, "session.independent", "--config", "klatch.yaml"); got != "" || err != nil {
+		t.Errorf("session.independent = %q, %v; want the file's empty list", got, err)
+	}
+}
+
 func TestEmptyValueThatErasesNothingIsAccepted(t *testing.T) {
 	inDirWith(t, map[string]string{"klatch.yaml": guardedSettings + "insecure:\n"})
 	for _, name := range []string{"KLATCH_PROXY", "KLATCH_ORIGIN", "KLATCH_INSECURE", "KLATCH_API_TOKENS"} {

@@ -44,6 +44,15 @@ func meaning(t *testing.T, key, text string) string {
 	return "" // of a module that this build omits
 }
 
+func defaultOf(key string) string {
+	for _, s := range schema().Settings() {
+		if s.Key == key {
+			return s.Default
+		}
+	}
+	return "" // of a module that this build omits
+}
+
 func TestUnambiguousSettingsWorkLikeCleanOnes(t *testing.T) {
 	t.Setenv("HOME", "/srv/ann")
 	t.Setenv("USERPROFILE", "/srv/ann")
@@ -68,6 +77,7 @@ func TestUnambiguousSettingsWorkLikeCleanOnes(t *testing.T) {
 		{"session.exclusive", "POST /order\r\n/cart/,", "POST /order,/cart/"},
 		{"session.independent", "default, lastSeen,", "default,lastSeen"},
 		{"redis.protected", "sess:*\nlock:*\n", "sess:*,lock:*"},
+		{"redis.protected", "default, app:*", defaultOf("redis.protected") + ",app:*"},
 		{"origin.url", "http://a/ http://b/,", "http://a/,http://b/"},
 		{"secret-file", "~/secret", "/srv/ann/secret"},
 		{"tls.cert", "~/my site.pem, b.pem", "/srv/ann/my site.pem,b.pem"},
@@ -96,6 +106,17 @@ func TestAmbiguousSettingsAreRefusedWithTheirCause(t *testing.T) {
 		"session.idle: 30":                      "such as 30m",
 		"session.idle: 1M":                      "such as 30m",
 		"store.url: sqlite:$HOME/k.db":          "only a shell expands $HOME",
+		"store.url: sqlite:${DIR:-/var}/k.db":   "only a shell expands ${DIR:-/var}",
+		`store.url: sqlite:%APPDATA%\k.db`:      "only a shell expands %APPDATA%",
+		"store.url: 'sqlite: /data/k.db'":       `begins with " "`,
+		`store.url: cluster:"/data"`:            `begins with "\""`,
+		"store.url: 'sqlite::memory:'":          "use memory:",
+		"store.key-file: “/etc/key”":            `begins with "“"`,
+		"secret-file: [a, b]":                   "one value, not a list",
+		"session.independent: “a,b”":            "quotes or brackets",
+		"session.independent: a，b":              "separate the items with commas",
+		"host: *.shop.example":                  "put quotes around",
+		"admin: [::1]:7071":                     "put quotes around",
 		"secret-file: ~ann/secret":              "only a shell expands ~ann",
 	} {
 		if strings.HasPrefix(line, "redis") && !hasModule("redis") {
@@ -211,6 +232,8 @@ func TestCheckConfigRefusesWhatServeWould(t *testing.T) {
 		"--store etcd://127.0.0.1:port":                                 "HOST:PORT",
 		"--store etcd://127.0.0.1:1 --store.user klatch":                "only one of user and password",
 		"--store etcds://127.0.0.1:1?cacert=password":                   "has no certificate",
+		"--store sqlite:first":                                          "it is a directory",
+		"--store sqlite:password/klatch.db":                             "not writable",
 		"--store cluster:new":                                           "klatch init new",
 		"--store cluster:new --secret-file secret":                      "new has no cluster",
 		"--store cluster:first --store.voters 0":                        "holds data",
@@ -221,6 +244,11 @@ func TestCheckConfigRefusesWhatServeWould(t *testing.T) {
 			continue
 		}
 		wantRefused(t, says, strings.Fields("check config "+flags)...)
+	}
+	if hasModule("proxy") {
+		const proxy = "check config --proxy 127.0.0.1:1 --origin http://127.0.0.1:2 --cache.disk "
+		wantRefused(t, "not a directory", strings.Fields(proxy+"password")...)
+		mustRun(t, strings.Fields(proxy+"new/cache")...)
 	}
 	mustRun(t, "check", "config", "--store", "cluster:first")
 	mustRun(t, strings.Fields("check config --store couchbase://127.0.0.1:1,/b?durability=FAST"+login)...)

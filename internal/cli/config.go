@@ -145,6 +145,16 @@ func readSettings(
 		}
 		texts[key] = flag.text
 	}
+	for _, s := range schema.Settings() {
+		emptiedBy := setBy[s.Key]
+		if givenByFlag[s.Key] != nil {
+			emptiedBy = "--" + s.Flag()
+		}
+		_, inFile := written[s.Key]
+		if s.IsList && s.Default != "" && emptiedBy != "" && !inFile && isBlank(texts[s.Key]) {
+			problems = append(problems, erasureOfDefault(emptiedBy, s.Key))
+		}
+	}
 	return config.Contents{Text: file, Written: written, Merged: texts}, problems
 }
 
@@ -164,7 +174,8 @@ func parseFile(schema config.Schema, path string, text []byte) (map[string]strin
 	var document, second yaml.Node
 	if err := decoder.Decode(&document); err != nil && !errors.Is(err, io.EOF) { // an empty file is valid
 		// YAML errors can span several lines.
-		return nil, fmt.Errorf("%s: %s", path, strings.Join(strings.Fields(err.Error()), " "))
+		return nil, fmt.Errorf("%s: %s; indent with spaces, and put quotes around a value that begins with *, [ or {, "+
+			"such as '*.shop.example' or '[::1]:7070'", path, strings.Join(strings.Fields(err.Error()), " "))
 	}
 	if err := decoder.Decode(&second); !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("%s: multiple YAML documents: use one document", path)
@@ -207,6 +218,9 @@ func flatten(schema config.Schema, n *yaml.Node, key string, texts map[string]st
 	values := []*yaml.Node{n}
 	if n.Kind == yaml.SequenceNode {
 		values = n.Content
+	}
+	if len(values) > 1 && isSingleSetting(schema, key) {
+		return fmt.Errorf("line %d: %s takes one value, not a list", n.Line, key)
 	}
 	all := make([]string, len(values))
 	for i, value := range values {

@@ -18,6 +18,12 @@ func erasure(empty, source string) error {
 	return fmt.Errorf("%s is empty, and would erase %s: give it a value, or remove one of the two", empty, source)
 }
 
+// erasureOfDefault returns the error for an empty variable or flag that overrides the default items of a list.
+func erasureOfDefault(empty, key string) error {
+	return fmt.Errorf("%s is empty, and would erase the default: give it a value, or remove it. "+
+		"For an empty list, write %s: [] in the configuration file", empty, key)
+}
+
 // refuseEmptyFlag returns an error if the named flag is given without a value. The command need not have that flag.
 func refuseEmptyFlag(flags *pflag.FlagSet, name string) error {
 	if flag := flags.Lookup(name); flag != nil && flag.Changed && isBlank(flag.Value.String()) {

@@ -75,6 +75,11 @@ func isListSetting(schema config.Schema, key string) bool {
 	return slices.ContainsFunc(schema.Settings(), func(s setting.Setting) bool { return s.Key == key && s.IsList })
 }
 
+// isSingleSetting reports whether key is a setting that takes no list.
+func isSingleSetting(schema config.Schema, key string) bool {
+	return slices.ContainsFunc(schema.Settings(), func(s setting.Setting) bool { return s.Key == key && !s.IsList })
+}
+
 // isYAMLSetting reports whether key is a setting that takes a YAML document.
 func isYAMLSetting(schema config.Schema, key string) bool {
 	return slices.ContainsFunc(schema.Settings(), func(s setting.Setting) bool { return s.Key == key && s.IsYAML })

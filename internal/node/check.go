@@ -21,22 +21,22 @@ import (
 func Check(c *config.Config, servers Servers) error {
 	_, keysErr := c.StoreKeys()
 	secrets, secretErr := checkSecretFile(c)
-	files := []error{checkLogin(c), keysErr, secretErr}
+	files := []error{checkStore(c), keysErr, secretErr}
 	if secretErr == nil {
 		files = append(files, checkEmbedded(c, secrets))
 	}
 	return config.Invalid(slices.Concat(c.Problems(), servers.Check(c), files)...)
 }
 
-// checkLogin returns an error if the store's driver would refuse its user, password or certificates.
-func checkLogin(c *config.Config) error {
+// checkStore returns an error if the store's driver would refuse its path, user, password or certificates.
+func checkStore(c *config.Config) error {
 	password, err := c.ReadStorePassword()
 	if err != nil {
 		return err
 	}
 	connector, _ := store.Parse(c.Store) // Problems reports the error
 	if checker, ok := connector.(store.OfflineChecker); ok {
-		return checker.Check(store.OpenOptions{User: c.StoreUser, Password: store.FixedPassword(password)})
+		return checker.CheckOffline(store.OpenOptions{User: c.StoreUser, Password: store.FixedPassword(password)})
 	}
 	return nil
 }

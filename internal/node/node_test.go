@@ -76,10 +76,14 @@ func TestStartFailureReleasesResources(t *testing.T) {
 	}
 	defer taken.Close()
 	free := testkit.ReserveAddress(t)
+	foreign := filepath.Join(t.TempDir(), "foreign.db") // only opening it fails, after the ports have been bound
+	if err := os.WriteFile(foreign, []byte("This text is not an SQLite database."), 0o600); err != nil {
+		t.Fatal(err)
+	}
 	for name, change := range map[string]func(*Config){
 		"application port": func(c *Config) { c.App = taken.Addr().String() },
 		"gossip port":      func(c *Config) { c.Gossip = taken.Addr().String() },
-		"store":            func(c *Config) { c.Store = "sqlite:" + filepath.Join(os.Args[0], "x") },
+		"store":            func(c *Config) { c.Store = "sqlite:" + foreign },
 	} {
 		config := valid()
 		config.HTTP = free

@@ -55,9 +55,9 @@ func Phrases[L any](field *L, accepts string, parse func(texts []string) (L, err
 }
 
 var (
-	otherSeparator = regexp.MustCompile(`[\s\p{Zs};]`)
+	otherSeparator = regexp.MustCompile(`[\s\p{Zs};，、；]`)
 	// enclosed matches a list with YAML's quotes or brackets, which a flag or docker --env-file passes on as they are.
-	enclosed = regexp.MustCompile(`(^|,)["']|^\[[^\[\]]*\]$`)
+	enclosed = regexp.MustCompile(`(^|,)["'\p{Pi}]|^\[[^\[\]]*\]$`)
 )
 
 // Names is like [List] for the names that an application chooses, such as those of keys. Any text is a valid name, so

@@ -6,7 +6,11 @@ package proxy
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"io/fs"
 	"net/http"
+	"os"
 	"path/filepath"
 	"sync/atomic"
 	"time"
@@ -63,7 +67,21 @@ func (s *service) Settings() config.Section { return &settings{defaultOrigin: s.
 // Check implements module.Checker.
 func (*service) Check(c *config.Config) []error {
 	_, err := readLogins(&config.Of[settings](c).Changes)
-	return []error{err}
+	return []error{err, checkDisk(c)}
+}
+
+// checkDisk returns an error if cache.disk is no directory, and cannot become one.
+func checkDisk(c *config.Config) error {
+	dir := config.Of[settings](c).Cache.Disk
+	switch info, err := os.Stat(dir); {
+	case errors.Is(err, fs.ErrNotExist): // or there is no disk cache
+		return nil
+	case err != nil:
+		return fmt.Errorf("%s: %w", c.Ref("cache.disk"), err)
+	case !info.IsDir():
+		return fmt.Errorf("%s: %s is not a directory", c.Ref("cache.disk"), dir)
+	}
+	return nil
 }
 
 // Init implements module.Initializer.

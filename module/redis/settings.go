@@ -1,6 +1,9 @@
 package redis
 
 import (
+	"errors"
+	"strings"
+
 	"klatch/internal/config"
 	"klatch/internal/record/quota"
 	"klatch/internal/setting"
@@ -37,10 +40,24 @@ func (s *settings) Groups() []setting.Group {
 			Help: "`policy` at that limit: noeviction (writes fail with OOM), allkeys-lru, volatile-lru or " +
 				"volatile-ttl"},
 		{Key: "redis.protected", Default: protectedKeys, MustAgree: true,
-			Value: setting.Names(&s.protected, "patterns of keys", "write ?",
-				setting.EachValid(func(text string) bool { return text != "" })),
-			Help: "`patterns` of session and lock keys: never evicted, and counted against --quota.sessions"},
+			Value: setting.Names(&s.protected, "patterns of keys", "write ?", parseProtected),
+			Help:  "`patterns` of session and lock keys: never evicted, and counted against --quota.sessions"},
 	}}}
+}
+
+// parseProtected returns the patterns in texts. As in session.independent, the word default stands for the default.
+func parseProtected(texts []string) (patterns []string, err error) {
+	for _, text := range texts {
+		switch text {
+		case "":
+			return nil, errors.New("a pattern is empty")
+		case "default":
+			patterns = append(patterns, strings.Split(protectedKeys, ",")...)
+		default:
+			patterns = append(patterns, text)
+		}
+	}
+	return patterns, nil
 }
 
 // Listeners implements config.Listening.

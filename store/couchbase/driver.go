@@ -43,8 +43,8 @@ func (c connector) with(opts store.OpenOptions) Options {
 	return options
 }
 
-// Check implements store.OfflineChecker.
-func (c connector) Check(opts store.OpenOptions) error {
+// CheckOffline implements store.OfflineChecker.
+func (c connector) CheckOffline(opts store.OpenOptions) error {
 	options, err := c.with(opts).withDefaults()
 	if err == nil {
 		_, err = options.readTLSConfig()

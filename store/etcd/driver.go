@@ -49,7 +49,7 @@ var _ store.Describer = (*remote)(nil)
 
 // Open implements store.Connector. It succeeds even if etcd is unreachable; the store then connects in the background.
 func (a *address) Open(ctx context.Context, opts store.OpenOptions) (store.Conn, error) {
-	if err := a.Check(opts); err != nil {
+	if err := a.CheckOffline(opts); err != nil {
 		return nil, err
 	}
 	secured, err := a.tls()

@@ -87,8 +87,8 @@ func (a *address) String() string {
 // Servers implements store.NetworkConnector.
 func (a *address) Servers() []string { return a.hosts }
 
-// Check implements store.OfflineChecker.
-func (a *address) Check(opts store.OpenOptions) error {
+// CheckOffline implements store.OfflineChecker.
+func (a *address) CheckOffline(opts store.OpenOptions) error {
 	if (opts.User == "") != (opts.Password.Current() == "") {
 		return fmt.Errorf("%w: only one of user and password is given: %s", store.ErrInvalid, whereCredentials)
 	}

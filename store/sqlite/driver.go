@@ -2,7 +2,10 @@ package sqlite
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"path/filepath"
 	"strings"
 
@@ -22,6 +25,10 @@ func parse(url string) (store.Connector, error) {
 		return nil, fmt.Errorf("%w: use sqlite:PATH without parameters, such as sqlite:klatch-data/klatch.db",
 			store.ErrInvalid)
 	}
+	if path == ":memory:" {
+		return nil, fmt.Errorf("%w: for a store in memory, use memory:; for a file of that name, sqlite:./:memory:",
+			store.ErrInvalid)
+	}
 	path, err := userfile.Path(path)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", store.ErrInvalid, err)
@@ -32,7 +39,22 @@ func parse(url string) (store.Connector, error) {
 // connector is the path of the database file.
 type connector string
 
-var _ store.LocalConnector = connector("")
+var (
+	_ store.LocalConnector = connector("")
+	_ store.OfflineChecker = connector("")
+)
+
+// CheckOffline implements store.OfflineChecker. It does not open the file.
+func (c connector) CheckOffline(store.OpenOptions) error {
+	switch info, err := os.Stat(string(c)); {
+	case err == nil && info.IsDir():
+		return fmt.Errorf("store %s: %w: it is a directory: name a file in it, such as sqlite:%s",
+			c, ErrNoAccess, filepath.Join(string(c), "klatch.db"))
+	case err != nil && !errors.Is(err, fs.ErrNotExist):
+		return fmt.Errorf("store %s: %w", c, noAccess(err))
+	}
+	return nil
+}
 
 // Open implements store.Connector.
 func (c connector) Open(ctx context.Context, opts store.OpenOptions) (store.Conn, error) {

@@ -14,8 +14,13 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// forShell matches the start of a path that only a shell could complete, such as ~ann/ or $HOME.
-var forShell = regexp.MustCompile(`^(~[\w.-]+/|\$\{?[A-Za-z_]\w*\}?(/|$))`)
+var (
+	// forShell matches the start of a path that only a shell could complete, such as ~ann/, $HOME or %APPDATA%.
+	forShell = regexp.MustCompile(`^(~[\w.-]+/|\$[A-Za-z_]\w*(/|$)|\$\{[^}]+\}|%[A-Za-z_]\w*%)`)
+	// stray matches a path that begins with a space, as in "sqlite: /data/k.db", or with a quote that docker --env-file
+	// has passed on. Such a path would be relative, and lead to a directory whose name is that character.
+	stray = regexp.MustCompile(`^[\s\p{Zs}"'\p{Pi}]`)
+)
 
 // Path replaces a leading ~ with the home directory. No shell does that in a configuration file, or after sqlite:.
 // It returns an error for a path that could have two meanings.
@@ -23,6 +28,10 @@ func Path(typed string) (string, error) {
 	if start := forShell.FindString(typed); start != "" {
 		return "", fmt.Errorf("only a shell expands %s: write the full path, or ./%s if that is really its name",
 			strings.TrimSuffix(start, "/"), typed)
+	}
+	if start := stray.FindString(typed); start != "" {
+		return "", fmt.Errorf("the path begins with %q: leave that out, or write ./%s if that is really its name",
+			start, typed)
 	}
 	if typed != "~" && !strings.HasPrefix(filepath.ToSlash(typed), "~/") {
 		return typed, nil
