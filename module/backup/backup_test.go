@@ -81,7 +81,7 @@ func TestScheduledBackupsReportSuccessAndFailure(t *testing.T) {
 }
 
 func TestProblemIsDocumented(t *testing.T) {
-	guide, err := os.ReadFile("../../docs/how-to/troubleshooting.md")
+	guide, err := os.ReadFile("../../docs/operations/troubleshooting.md")
 	noError(t, err)
 	if !strings.Contains(string(guide), archive.Failed.Name) {
 		t.Errorf("the troubleshooting guide does not mention %s", archive.Failed.Name)

@@ -18,15 +18,17 @@ import (
 	"klatch/store/embedded"
 )
 
-// TestStoreMigrationGuide follows docs/how-to/store-migration.md with encrypted records, from SQLite to the embedded
-// store and on to another SQLite file.
+// TestStoreMigrationGuide follows docs/operations/backup.md#migrating-to-another-store with encrypted records, from
+// SQLite to the embedded store and on to another SQLite file.
 func TestStoreMigrationGuide(t *testing.T) {
 	testkit.Integration(t)
-	guide, err := os.ReadFile("../../docs/how-to/store-migration.md")
+	guide, err := os.ReadFile("../../docs/operations/backup.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	commands := regexp.MustCompile(`(?m)^ +klatch (.*)`).FindAllStringSubmatch(string(guide), -1)
+	_, section, _ := strings.Cut(string(guide), "\n## Migrating to another store\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	commands := regexp.MustCompile(`(?m)^ +klatch (.*)`).FindAllStringSubmatch(section, -1)
 	if len(commands) != 2 {
 		t.Fatalf("the guide has the commands %q, want a backup and a restore", commands)
 	}

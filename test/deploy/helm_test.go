@@ -535,7 +535,7 @@ func TestHelmSettingsAreValidForIPv4AndIPv6(t *testing.T) {
 }
 
 func TestHelmAcceptsTheGuidesValues(t *testing.T) {
-	guide, err := os.ReadFile(filepath.Join(repository, "docs/how-to/kubernetes.md"))
+	guide, err := os.ReadFile(filepath.Join(repository, "docs/operations/kubernetes.md"))
 	check(t, err)
 	blocks := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(string(guide), -1)
 	if len(blocks) == 0 {

@@ -49,7 +49,7 @@ func newDrill(s *site) *drill {
 }
 
 func (d *drill) readGuide() {
-	guide, err := os.ReadFile("../../docs/how-to/backup.md")
+	guide, err := os.ReadFile("../../docs/operations/backup.md")
 	d.check(err)
 	_, section, _ := strings.Cut(string(guide), "\n## A restore drill\n")
 	section, _, _ = strings.Cut(section, "\n## ")

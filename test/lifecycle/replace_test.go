@@ -18,7 +18,7 @@ import (
 // than the time in which a connection to the dead host gives up.
 const removalPause = 1500 * time.Millisecond
 
-// TestReplace replaces a host that has lost its link, under load, as docs/how-to/high-availability.md says.
+// TestReplace replaces a host that has lost its link, under load, as docs/operations/changing-the-cluster.md says.
 func TestReplace(t *testing.T) {
 	t.Parallel()
 	for _, after := range []time.Duration{45 * time.Second, 10 * time.Second, 3 * time.Second} {
@@ -73,9 +73,9 @@ func (s *site) replaceDeadHost(victim int, after time.Duration) {
 
 // readRemoval returns the arguments of the guide's command that removes a node, without the node's name.
 func (s *site) readRemoval() []string {
-	guide, err := os.ReadFile("../../docs/how-to/high-availability.md")
+	guide, err := os.ReadFile("../../docs/operations/changing-the-cluster.md")
 	s.check(err)
-	_, section, _ := strings.Cut(string(guide), "\n## Replacing a failed node\n")
+	_, section, _ := strings.Cut(string(guide), "\n## Replacing a dead host\n")
 	command := regexp.MustCompile(`(?m)^ *klatch (members .+) web3$`).FindStringSubmatch(section)
 	if command == nil {
 		s.t.Fatal("the guide has no command that removes web3")

@@ -81,7 +81,7 @@ func TestReleaseVersionsAgree(t *testing.T) {
 		"cmd/klatch/version.go":         `^var release = "v`,
 		"deploy/helm/klatch/Chart.yaml": `^(?:version|appVersion): `,
 		"docs/getting-started/java.md":  jar,
-		"docs/how-to/production.md":     jar,
+		"docs/operations/production.md": jar,
 		"docs/how-to/spring-session.md": jar,
 		"examples/tomcat/README.md":     jar,
 		"examples/tomcat/pom.xml":       jar,

@@ -39,7 +39,7 @@ func TestProblemsLogStartAndEnd(t *testing.T) {
 
 // Operators must be able to look up every problem name in the manual.
 func TestKindsAreDocumented(t *testing.T) {
-	manual, err := os.ReadFile("../../../docs/how-to/troubleshooting.md")
+	manual, err := os.ReadFile("../../../docs/operations/troubleshooting.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,7 +49,7 @@ func TestKindsAreDocumented(t *testing.T) {
 			status = 503
 		}
 		if row := fmt.Sprintf("| `%s` | %d |", kind.Name, status); !strings.Contains(string(manual), row) {
-			t.Errorf("docs/how-to/troubleshooting.md has no row %q", row)
+			t.Errorf("docs/operations/troubleshooting.md has no row %q", row)
 		}
 	}
 }

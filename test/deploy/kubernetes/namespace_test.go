@@ -153,7 +153,7 @@ func (n *namespace) unchanged(script string, action func()) {
 // block returns the guide's only code block that contains text.
 func (n *namespace) block(text string) string {
 	n.Helper()
-	guide, err := os.ReadFile(filepath.Join(repository, "docs/how-to/kubernetes.md"))
+	guide, err := os.ReadFile(filepath.Join(repository, "docs/operations/kubernetes.md"))
 	n.check(err)
 	var found []string
 	for _, match := range regexp.MustCompile("(?s)```\\w+\n(.*?)```").FindAllStringSubmatch(string(guide), -1) {

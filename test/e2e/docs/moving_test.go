@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	checkPage     = "docs/how-to/is-it-working.md"
+	checkPage     = "docs/operations/troubleshooting.md"
 	faultyExpress = "NODE_PATH=clients/node/node_modules node testdata/faulty.cjs"
 	python        = "PYTHONPATH=clients/python bin/python/bin/python "
 )

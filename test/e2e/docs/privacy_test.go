@@ -19,7 +19,9 @@ func TestPrivacy(t *testing.T) {
 	for _, store := range []string{"sqlite:data/klatch.db", "cluster:data"} {
 		for _, encrypted := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%.7s encrypted=%t", store, encrypted), func(t *testing.T) {
-				testPrivacy(open(t, "docs/how-to/privacy.md"), store, encrypted)
+				p := open(t, "docs/operations/security.md")
+				p.blocks = p.section("Personal data")
+				testPrivacy(p, store, encrypted)
 			})
 		}
 	}

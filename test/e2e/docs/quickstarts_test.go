@@ -77,7 +77,7 @@ func TestQuickStartFirstCluster(t *testing.T) {
 	if !isolated(t) {
 		return
 	}
-	p := open(t, "docs/getting-started/first-cluster.md")
+	p := open(t, "docs/operations/first-cluster.md")
 	p.run(p.replace(p.next("sh"), "/tmp/first", p.temp+"/first"))
 	p.sh("test -d klatch-data")
 
@@ -322,7 +322,8 @@ func TestQuickStartJava(t *testing.T) {
 
 func TestQuickStartDockerComposeIsNotRun(t *testing.T) {
 	const reason = "it needs a Docker engine; make compose-test takes the same steps"
-	p := open(t, "docs/getting-started/docker-compose.md")
+	p := open(t, "docs/operations/docker.md")
+	p.blocks = p.section("Quick start")
 	p.next("text") // the diagram
 	p.skip("docker compose up\n", reason)
 	p.wantContains(p.next("text"), "klatch is ready")

@@ -12,7 +12,7 @@ func TestInstallGuideDeploysTheJavaClient(t *testing.T) {
 	if !isolated(t) {
 		return
 	}
-	p := open(t, "docs/how-to/install.md")
+	p := open(t, "docs/operations/install.md")
 	p.blocks = p.section("Publishing the Java client")
 	p.sh("mkdir clients && cp -a '" + p.root + "/clients/java' clients")
 	// make tools has downloaded the plugins. In the namespace, Java takes every user for root.
@@ -44,7 +44,7 @@ func TestInstallGuideGetsTheGoModuleFromGit(t *testing.T) {
 	if !isolated(t) {
 		return
 	}
-	p := open(t, "docs/how-to/install.md")
+	p := open(t, "docs/operations/install.md")
 	p.blocks = p.section("Using the Go module from Git")
 	p.enter("klatch.git")
 	p.sh("git init -q -b main . && git -C '" + p.root + "' archive HEAD | tar -x && git add -A")

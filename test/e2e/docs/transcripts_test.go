@@ -21,7 +21,7 @@ func maskVersions(text string) string {
 
 func TestTranscriptsOfHTTPAPI(t *testing.T) { replay(t, "docs/reference/http-api.md") }
 
-func TestTranscriptsOfTenants(t *testing.T) { replay(t, "docs/how-to/tenants.md") }
+func TestTranscriptsOfTenants(t *testing.T) { replay(t, "docs/operations/tenants.md") }
 
 // replay runs the console blocks of a page beside a new node. Each command must print what the page shows.
 func replay(t *testing.T, path string) {
