@@ -10,10 +10,10 @@ import (
 	"klatch/internal/testkit"
 )
 
-// migrationBlocks returns the code blocks of the migration guide in the given language.
-func migrationBlocks(t *testing.T, language string) (blocks []string) {
+// guideBlocks returns the code blocks of the guide in the given language.
+func guideBlocks(t *testing.T, language string) (blocks []string) {
 	t.Helper()
-	text, err := os.ReadFile("../../docs/how-to/migrating-from-varnish-or-nginx.md")
+	text, err := os.ReadFile("../../docs/modules/http-cache.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -26,8 +26,8 @@ func migrationBlocks(t *testing.T, language string) (blocks []string) {
 	return blocks
 }
 
-func TestMigrationGuideSettingsAreValid(t *testing.T) {
-	for _, block := range migrationBlocks(t, "yaml") {
+func TestGuideSettingsAreValid(t *testing.T) {
+	for _, block := range guideBlocks(t, "yaml") {
 		if !strings.HasPrefix(block, "proxy.listen:") {
 			block += "proxy.listen: 127.0.0.1:8080\norigin.url: http://127.0.0.1:3000\n"
 		}
@@ -37,10 +37,10 @@ func TestMigrationGuideSettingsAreValid(t *testing.T) {
 	}
 }
 
-func TestMigrationGuideVCLCompiles(t *testing.T) {
+func TestGuideVCLCompiles(t *testing.T) {
 	testkit.Integration(t)
 	varnishd := testkit.Program(t, "varnishd", "/usr/sbin")
-	path := fileWith(t, "vcl 4.1;\n"+strings.Join(migrationBlocks(t, "vcl"), ""))
+	path := fileWith(t, "vcl 4.1;\n"+strings.Join(guideBlocks(t, "vcl"), ""))
 	output, err := exec.CommandContext(t.Context(), varnishd, "-j", "none", "-n", t.TempDir(), "-C", "-f", path).
 		CombinedOutput()
 	if err != nil {

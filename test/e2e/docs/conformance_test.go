@@ -23,10 +23,10 @@ type cacheTest struct {
 	Refused bool   // a node generated an error response, which the suite mistakes for a cached one
 }
 
-// Every failure in the suite must be explained in docs/reference/conformance.md. The test is not parallel, because
+// Every failure in the suite must be explained in docs/modules/http-cache.md. The test is not parallel, because
 // the suite expects to reuse responses that are fresh for only two seconds.
 func TestCacheConformance(t *testing.T) {
-	manual := readFile(t, filepath.Join(testcluster.Root(t), "docs/reference/conformance.md"))
+	manual := readFile(t, filepath.Join(testcluster.Root(t), "docs/modules/http-cache.md"))
 	for _, c := range []struct {
 		name     string
 		nodes    int
@@ -41,7 +41,7 @@ func TestCacheConformance(t *testing.T) {
 			t.Parallel()
 			for _, test := range c.failures(t, runCacheTests(t, c.nodes, c.flags)) {
 				if !strings.Contains(manual, "`"+test.ID+"`") {
-					t.Errorf("docs/reference/conformance.md does not explain the failure %+v", test)
+					t.Errorf("docs/modules/http-cache.md does not explain the failure %+v", test)
 				}
 			}
 		})

@@ -1,5 +1,5 @@
 // Package docs checks the manual against real nodes: the quick starts, the OpenAPI specification, and the results in
-// docs/reference/conformance.md.
+// docs/modules/http-cache.md.
 //
 // The tests of the README and the pages in docs/getting-started follow them as a reader would. They take the code
 // blocks from the Markdown, and run them in a shell against bin/klatch. A test must account for every block of its page

@@ -34,7 +34,7 @@ var contenders = []struct{ name, command string }{
 }
 
 // TestProxiesWithMisbehavingOrigins runs all situations against all contenders at once, checks klatch's results, and
-// prints the table in docs/reference/conformance.md.
+// prints a table of the differences.
 func TestProxiesWithMisbehavingOrigins(t *testing.T) {
 	t.Parallel()
 	results := make([][]string, len(situations))

@@ -175,7 +175,7 @@ func TestQuickStartNodeJS(t *testing.T) {
 	// The Redis port's guide continues with the same application.
 	p.write("app.mjs", withoutCache)
 	cache := p.addCache()
-	p.blocks = cache.nodes.section("Express with Keyv")
+	p.blocks = cache.nodes.section("A shared cache in Express, with Keyv")
 	p.skip("npm install @keyv/redis@5\n", "make tools has installed it")
 	p.sh(fmt.Sprintf("ln -s '%s/bin/keyv/node_modules/@keyv' node_modules", p.root))
 	p.wantContains(p.sh("cat node_modules/@keyv/redis/package.json"), `"version": "5.`)
@@ -187,7 +187,8 @@ func TestQuickStartPHP(t *testing.T) {
 	if !isolated(t) {
 		return
 	}
-	p := open(t, "docs/getting-started/php.md")
+	p := open(t, "docs/modules/redis.md")
+	p.blocks = p.section("Quick start: PHP")
 	p.serve(p.next("sh"))
 	p.enter("app")
 	p.save("php", "index.php")
@@ -223,7 +224,7 @@ func TestQuickStartPython(t *testing.T) {
 	cache := p.addCache()
 	p.write("shop/settings.py", settings)
 	p.write("shop/urls.py", urls)
-	p.blocks = cache.nodes.section("Django with RedisCache")
+	p.blocks = cache.nodes.section("A shared cache in Django, with RedisCache")
 	p.skip("pip install 'redis==8.*'\n", "make tools has installed it")
 	p.wantContains(readFile(t, p.root+"/clients/python/requirements-dev.txt"), "\nredis==8.")
 	p.extend("python", "shop/settings.py")
@@ -314,7 +315,7 @@ func TestQuickStartJava(t *testing.T) {
 	// The Redis port's guide continues with the same application.
 	p.write("application.properties", withoutCache)
 	cache := p.addCache()
-	p.blocks = cache.nodes.section("Spring Boot")
+	p.blocks = cache.nodes.section("A shared cache in Spring Boot")
 	p.write("pom.xml", p.replace(p.sh("cat pom.xml"), "</dependencies>", p.next("xml")+"</dependencies>"))
 	p.extend("properties", "application.properties")
 	cache.verify("SERVER_PORT=8081 mvn -q spring-boot:run")

@@ -16,7 +16,7 @@ import (
 	"klatch/internal/testkit"
 )
 
-// What docs/how-to/shared-cache.md promises for the cache recipes.
+// What docs/modules/redis.md promises for the cache recipes.
 const (
 	cacheLimit        = 512 << 10 // bytes
 	fillRate          = 100       // values per second
@@ -40,10 +40,10 @@ type recipe struct {
 // addCache replaces a quick start's node with the three of the guide, and stops its application.
 func (p *page) addCache() recipe {
 	p.stop()
-	nodes := open(p.T, "docs/how-to/shared-cache.md")
+	nodes := open(p.T, "docs/modules/redis.md")
+	nodes.blocks = nodes.section("A shared cache")
 	nodes.wantContains(nodes.text, fmt.Sprint(cacheLimit>>10, " KiB"), fmt.Sprint(fillRate, " values per second"))
 	nodes.run(nodes.replace(nodes.next("sh"), "64MiB", strconv.Itoa(cacheLimit)))
-	nodes.blocks = nil // each quick start's test runs those of its own section
 	return recipe{p, nodes}
 }
 

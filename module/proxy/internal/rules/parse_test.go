@@ -124,11 +124,11 @@ func TestListStringIsCanonical(t *testing.T) {
 }
 
 func TestReferenceExamplesParse(t *testing.T) {
-	page, err := os.ReadFile("../../../../docs/reference/rules.md")
+	page, err := os.ReadFile("../../../../docs/modules/http-cache.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	examples := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllSubmatch(page, -1)
+	examples := regexp.MustCompile("(?s)```yaml\nrules:\n(.*?)```").FindAllSubmatch(page, -1)
 	if len(examples) == 0 {
 		t.Fatal("found no examples")
 	}
