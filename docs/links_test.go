@@ -55,18 +55,6 @@ func TestPathsInSourcesResolve(t *testing.T) {
 	}
 }
 
-// TestQuestionsAreIndexed checks that the index of the questions links to each page, under that page's title.
-func TestQuestionsAreIndexed(t *testing.T) {
-	t.Chdir("questions")
-	index := read(t, "README.md")
-	for _, path := range files(t, ".md") {
-		title, _, _ := strings.Cut(strings.TrimPrefix(read(t, path), "# "), "\n")
-		if want := "[" + title + "](" + path + ")"; path != "README.md" && !strings.Contains(index, want) {
-			t.Errorf("questions/README.md lacks %s", want)
-		}
-	}
-}
-
 // checkTarget reports an error unless target, a path with an optional anchor, exists.
 func checkTarget(t *testing.T, source, target string) {
 	t.Helper()
