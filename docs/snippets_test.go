@@ -8,29 +8,36 @@ import (
 )
 
 func TestGuideSnippetsAreCompiled(t *testing.T) {
-	checkSnippets(t, read(t, "how-to/go-applications.md"),
+	const guide = "frameworks/go.md"
+	checkSnippets(t, section(t, guide, "## In production")+section(t, guide, "## Tests without a node"),
 		"../session/example_guide_test.go", "../server/example_test.go", "../klatchtest/klatchtest_test.go")
-	checkSnippets(t, read(t, "how-to/go-documents.md"), "../example_test.go")
+	checkSnippets(t, section(t, guide, "## Documents"), "../example_test.go")
+	checkSnippets(t, section(t, guide, "### Users and devices"), "../session/example_devices_test.go")
+	checkSnippets(t, section(t, "frameworks/go-adapters.md", "### gin-contrib/sessions"),
+		"../test/routers/gincontrib/gincontrib_test.go")
+}
 
-	_, devices, _ := strings.Cut(read(t, "how-to/sessions.md"), "\n## Users and devices\n")
-	devices, _, _ = strings.Cut(devices, "\n## ")
-	checkSnippets(t, devices, "../session/example_devices_test.go")
-
-	_, gin, _ := strings.Cut(read(t, "how-to/session-adapters.md"), "\n## gin-contrib/sessions\n")
-	gin, _, _ = strings.Cut(gin, "\n## ")
-	checkSnippets(t, gin, "../test/routers/gincontrib/gincontrib_test.go")
+// section returns a page's text from heading to the next heading of the second level.
+func section(t *testing.T, path, heading string) string {
+	t.Helper()
+	_, text, found := strings.Cut(read(t, path), "\n"+heading+"\n")
+	if !found {
+		t.Fatalf("%s has no heading %q", path, heading)
+	}
+	text, _, _ = strings.Cut(text, "\n## ")
+	return text
 }
 
 // TestRefresh in test/applications runs these files against an OAuth provider.
 func TestRefreshRecipesAreTested(t *testing.T) {
 	recipe := regexp.MustCompile("(?s)# Refreshing OAuth tokens\n.*?```\\w+\n(?:from klatch[^\n]*\n+)?(.*?)```")
 	for guide, source := range map[string]string{
-		"how-to/sessions.md":        "../test/applications/go/oauth.go",
-		"how-to/spring-boot.md":     "../test/applications/spring/OAuth.java",
-		"how-to/django.md":          "../test/applications/django/app.py",
-		"how-to/flask.md":           "../test/applications/flask/app.py",
-		"how-to/fastapi.md":         "../test/applications/fastapi/app.py",
-		"../clients/node/README.md": "../test/applications/express/oauth.cjs",
+		"frameworks/go.md":          "../test/applications/go/oauth.go",
+		"frameworks/spring-boot.md": "../test/applications/spring/OAuth.java",
+		"frameworks/django.md":      "../test/applications/django/app.py",
+		"frameworks/flask.md":       "../test/applications/flask/app.py",
+		"frameworks/fastapi.md":     "../test/applications/fastapi/app.py",
+		"frameworks/express.md":     "../test/applications/express/oauth.cjs",
 	} {
 		code := read(t, source)
 		if strings.HasSuffix(source, ".java") {
@@ -48,7 +55,7 @@ func TestRefreshRecipesAreTested(t *testing.T) {
 }
 
 func TestGatewayRecipeIsTested(t *testing.T) {
-	const guide, source = "how-to/spring-session.md", "../test/applications/spring-session/reactive/Gateway.java"
+	const guide, source = "frameworks/spring-session.md", "../test/applications/spring-session/reactive/Gateway.java"
 	match := regexp.MustCompile("(?s)`TokenRelay`.*?```java\n(.*?)```").FindStringSubmatch(read(t, guide))
 	if match == nil || !strings.Contains(strings.ReplaceAll(read(t, source), "\n  ", "\n"), match[1]) {
 		t.Errorf("%s lacks the recipe in %s", guide, source)

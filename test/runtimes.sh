@@ -15,7 +15,7 @@ express() ( # VERSIONS
 	export PATH=$runtimes/$1/bin:$PATH
 	copy=$runtimes/$1/checkout
 	rm -rf "$copy"/clients/node/{lib,test} &&
-		cp -R --parents LICENSE docs/how-to/{cache,hono}.md clients/testdata clients/node/{LICENSE,lib,test} "$copy" &&
+		cp -R --parents LICENSE docs/frameworks/{express,hono}.md clients/testdata clients/node/{LICENSE,lib,test} "$copy" &&
 		npm test --prefix "$copy/clients/node"
 )
 

@@ -130,7 +130,7 @@ fetch_java_quick_start() {
 	local -x MAVEN_OPTS="-XX:TieredStopAtLevel=1 ${MAVEN_OPTS-}"
 	mvn -B -q -f clients/java deploy -Dmaven.test.skip -DaltDeploymentRepository="bin::file://$PWD/bin/quickstart/deployed"
 	install -d bin/quickstart
-	sed -n '/^<project>/,/^<\/project>/p' docs/getting-started/java.md >bin/quickstart/pom.xml
+	sed -n '/^<project>/,/^<\/project>/p' docs/frameworks/spring-boot.md >bin/quickstart/pom.xml
 	sed -n '/^<dependency>/,/^<\/dependency>/p' docs/modules/redis.md | # the test continues with that recipe
 		sed -i '/<dependencies>/r /dev/stdin' bin/quickstart/pom.xml
 	mvn -B -q -f bin/quickstart spring-boot:run -Dspring-boot.run.skip

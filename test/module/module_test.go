@@ -48,7 +48,7 @@ func TestMakeModuleRenamesEverything(t *testing.T) {
 		t.Errorf("gofmt would change %s", unformatted)
 	}
 	run("sh", "-ec", "for patch in */*/testdata/faults/*.patch; do git apply --check $patch; done")
-	const quickStart = "docs/getting-started/go.md"
+	const quickStart = "docs/frameworks/go.md"
 	page, err := os.ReadFile(filepath.Join(dir, quickStart))
 	if err != nil {
 		t.Fatal(err)

@@ -73,18 +73,19 @@ func TestReleaseVersionsAgree(t *testing.T) {
 	const jar = `klatch-(?:tomcat|spring-boot-starter)(?:-|</artifactId>\s*<version>)`
 	const pom = `<artifactId>klatch-[\w-]+</artifactId>\s*<version>`
 	prefixes := map[string]string{
-		"clients/java/pom.xml":          pom,
-		"clients/java/starter/pom.xml":  pom,
-		"clients/java/tomcat/pom.xml":   pom,
-		"clients/node/package.json":     `^  "version": "`,
-		"clients/python/pyproject.toml": `^version = "`,
-		"cmd/klatch/version.go":         `^var release = "v`,
-		"deploy/helm/klatch/Chart.yaml": `^(?:version|appVersion): `,
-		"docs/getting-started/java.md":  jar,
-		"docs/operations/production.md": jar,
-		"docs/how-to/spring-session.md": jar,
-		"examples/tomcat/README.md":     jar,
-		"examples/tomcat/pom.xml":       jar,
+		"clients/java/pom.xml":              pom,
+		"clients/java/starter/pom.xml":      pom,
+		"clients/java/tomcat/pom.xml":       pom,
+		"clients/node/package.json":         `^  "version": "`,
+		"clients/python/pyproject.toml":     `^version = "`,
+		"cmd/klatch/version.go":             `^var release = "v`,
+		"deploy/helm/klatch/Chart.yaml":     `^(?:version|appVersion): `,
+		"docs/frameworks/spring-boot.md":    jar,
+		"docs/frameworks/spring-session.md": jar,
+		"docs/frameworks/tomcat.md":         jar,
+		"docs/operations/production.md":     jar,
+		"examples/tomcat/README.md":         jar,
+		"examples/tomcat/pom.xml":           jar,
 	}
 	module := matches(t, "go.mod", `^module (\S+)`)[0]
 	for _, dir := range nestedModules(t) {

@@ -312,7 +312,7 @@ func TestManualShowsMatrix(t *testing.T) {
 			table += " saved |\n"
 		}
 	}
-	const page = "../../docs/how-to/go-routers.md"
+	const page = "README.md"
 	if text, err := os.ReadFile(page); err != nil || !strings.Contains(string(text), table) {
 		t.Errorf("reading %s: %v; want it to contain\n%s", page, err, table)
 	}

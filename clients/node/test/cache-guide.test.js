@@ -1,6 +1,6 @@
 "use strict";
 
-// Runs the first example of docs/how-to/cache.md. On Express 4, an error that it does not handle would end the process.
+// Runs the cache's example in docs/frameworks/express.md. On Express 4, an unhandled error would end the process.
 
 const assert = require("node:assert/strict");
 const { readFileSync } = require("node:fs");
@@ -10,8 +10,8 @@ const { MemoryStore } = require("connect-klatch");
 const { KlatchCaches } = require("connect-klatch/cache");
 const { listen, send } = require("./site.js");
 
-const guide = readFileSync(path.join(__dirname, "../../../docs/how-to/cache.md"), "utf8");
-const example = /```js\nimport .*\n([^`]+)```/.exec(guide)[1];
+const guide = readFileSync(path.join(__dirname, "../../../docs/frameworks/express.md"), "utf8");
+const example = /\n## Cache\n[^]*?```js\nimport .*\n([^`]+)```/.exec(guide)[1];
 
 for (const name of ["express4", "express"]) {
   test(`the guide's example survives a bad ID, a missing category and a failing database on ${name}`, async (t) => {

@@ -1,6 +1,6 @@
 "use strict";
 
-// Runs the code of docs/how-to/hono.md. Each control removes one precaution from that code, and shows the fault.
+// Runs the code of docs/frameworks/hono.md. Each control removes one precaution from that code, and shows the fault.
 
 const assert = require("node:assert/strict");
 const { randomUUID } = require("node:crypto");
@@ -10,7 +10,7 @@ const { after, before, test } = require("node:test");
 const { pathToFileURL } = require("node:url");
 const { listen, startNode } = require("./site.js");
 
-const page = readFileSync(path.join(__dirname, "../../../docs/how-to/hono.md"), "utf8");
+const page = readFileSync(path.join(__dirname, "../../../docs/frameworks/hono.md"), "utf8");
 const [middleware, usage, library] = [...page.matchAll(/```js\n(.*?)```/gs)].map((match) => match[1]);
 
 let node;

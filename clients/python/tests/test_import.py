@@ -125,7 +125,7 @@ class CacheImportTests(TestCase):
     def test_script_in_the_guide_keeps_users_and_lifetimes(self):
         with self.settings(SESSION_COOKIE_AGE=5400):
             key = store_in(cache, _auth_user_id="cached", cart=["tea"])
-        guide = (Path(__file__).parents[3] / "docs/how-to/django.md").read_text("utf-8")
+        guide = (Path(__file__).parents[3] / "docs/frameworks/django.md").read_text("utf-8")
         script = re.search(r"### From the cache engine.+?```python\n(.+?)```", guide, re.DOTALL)[1]
         with contextlib.redirect_stdout(io.StringIO()) as output:
             call_command("shell", command=script.replace("redis://127.0.0.1:6379/0", self.url), verbosity=0)

@@ -6,7 +6,7 @@ from unittest import TestCase
 
 from servers import KLATCH, ROOT, Site
 
-GUIDE = (ROOT / "docs" / "how-to" / "django.md").read_text()
+GUIDE = (ROOT / "docs" / "frameworks" / "django.md").read_text()
 
 
 class SwitchTests(TestCase):

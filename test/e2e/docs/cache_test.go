@@ -5,6 +5,7 @@ package docs
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -34,7 +35,7 @@ func (p *page) verifyOwnCache() {
 	}
 }
 
-// What the Node.js code in docs/how-to/cache.md takes for granted. Each row that is loaded has a new serial number.
+// What the Node.js code in docs/frameworks/express.md takes for granted. Each row that is loaded has a new serial number.
 const (
 	cacheGuidePrelude = `
 import { KlatchStore } from "connect-klatch";
@@ -62,7 +63,8 @@ func TestCacheGuide(t *testing.T) {
 	if !isolated(t) {
 		return
 	}
-	p := open(t, "docs/how-to/cache.md")
+	p := open(t, "docs/frameworks/express.md")
+	p.blocks = p.section("Cache")
 	p.sh("export PATH=$PWD/bin:$PATH")
 	p.serve("klatch serve")
 	p.enter("app")
@@ -84,23 +86,20 @@ func TestCacheGuide(t *testing.T) {
 	wantSerial(7, 4)
 	wantSerial(8, 5)
 
+	p.next("ts") // clients/node/test/libraries/keyv.test.js runs this, and the block with writeOnly
+	p.next("js")
+
 	imports, _, _ := strings.Cut(program, "\n")
-	p.write("test.mjs", imports+"\n"+p.next("js")+`
+	p.write("test.mjs", imports+"\n"+p.section("Tests without a node")[1].text+`
 const cache = caches.create("products");
 console.log(await cache.get(7, () => "old"), await cache.get(7, () => "new"));
 await cache.invalidate(7);
 `)
 	p.run("node test.mjs # old new")
 
-	p.next("ts") // clients/node/test/libraries/keyv.test.js runs this, and the block with writeOnly
-
 	p.verifyPythonCaches()
 
-	// SpringCacheTest in clients/java runs these.
-	p.next("properties")
-	p.next("java")
-	p.next("js")
-
+	p.blocks = p.sectionOf("docs/topics/cache.md", "Purging and monitoring")[:1]
 	byTag, all, _ := strings.Cut(p.next("sh"), "\n")
 	p.run(byTag)
 	wantSerial(7, 6)
@@ -109,7 +108,7 @@ await cache.invalidate(7);
 	wantSerial(8, 7)
 }
 
-// What the Python code in docs/how-to/cache.md takes for granted.
+// What the Python code in docs/frameworks takes for granted.
 const pythonGuidePrelude = `
 from types import SimpleNamespace
 
@@ -125,7 +124,7 @@ class db:
     import_catalog = prices.update
 `
 
-// verifyPythonCaches runs the guide's blocks for Django, with a node and without one, and then the block for scripts.
+// verifyPythonCaches runs the manual's blocks for Django, with a node and without one, and then the block for scripts.
 func (p *page) verifyPythonCaches() {
 	const (
 		configure = `
@@ -148,6 +147,9 @@ print(product(7).price, end=" ")
 		p.run(fmt.Sprintf("%s PYTHONPATH='%s/clients/python' '%[2]s/bin/python/bin/python' -B guide.py # %[3]s",
 			environment, p.root, want))
 	}
+	const django = "docs/frameworks/django.md"
+	p.blocks = slices.Concat(p.sectionOf(django, "Cache")[:2], p.sectionOf(django, "Tests without a node")[1:],
+		p.sectionOf("docs/frameworks/python.md", "Cache")[:1])
 	backend, views, inMemory := "INSTALLED_APPS = []\n"+p.next("python"), p.next("python"), p.next("python")
 	run("", backend+configure+views+change+replace, "1 3 4")
 	run("KLATCH_NODES=http://127.0.0.1:1", backend+inMemory+configure+views+change+replace, "1 3 4")

@@ -19,10 +19,10 @@ const (
 	python        = "PYTHONPATH=clients/python bin/python/bin/python "
 )
 
-// openSection is like open, but keeps only the text and the blocks from heading to the next second-level heading.
+// openSection is like open, but keeps only the text and the blocks from heading to the next heading.
 func openSection(t *testing.T, path, heading string) *page {
 	p := open(t, path)
-	p.text = p.find(p.text+"\n## ", `(?s)# `+regexp.QuoteMeta(heading)+`\n(.+?)\n## `)
+	p.text = p.find(p.text+"\n## ", `(?s)# `+regexp.QuoteMeta(heading)+`\n(.+?)\n##+ `)
 	p.blocks = blocksOf(p.text)
 	p.sh("export PATH=$PWD/bin:$PATH")
 	p.sh(fmt.Sprintf("ln -s '%[1]s/clients' '%[1]s/test/e2e/docs/testdata' .", p.root))
@@ -33,7 +33,7 @@ func openSection(t *testing.T, path, heading string) *page {
 func TestMovingImportsFromOtherStores(t *testing.T) {
 	t.Parallel()
 	pgtest.Require(t)
-	p := openSection(t, "docs/reference/express.md", "Other stores")
+	p := openSection(t, "docs/frameworks/express.md", "Other stores")
 	node := testkit.ReserveAddress(t)
 	p.serve("klatch serve --store memory: --admin= --gossip off --http " + node)
 

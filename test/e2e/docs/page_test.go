@@ -151,6 +151,13 @@ func (p *page) section(heading string) []block {
 	return blocksOf(text)
 }
 
+// sectionOf is like section, for the page at path.
+func (p *page) sectionOf(path, heading string) []block {
+	p.Helper()
+	other := page{T: p.T, text: readFile(p.T, filepath.Join(p.root, path))}
+	return other.section(heading)
+}
+
 // skip consumes a shell block that cannot run here. first is its first command.
 func (p *page) skip(first, reason string) {
 	p.Helper()

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -18,16 +19,27 @@ import (
 func TestEveryQuickStartHasATest(t *testing.T) {
 	source, err := os.ReadFile("quickstarts_test.go")
 	check(t, err)
-	paths, err := filepath.Glob("../../../docs/getting-started/*.md")
+	paths, err := filepath.Glob("../../../docs/*/*.md")
+	check(t, err)
+	paths = slices.DeleteFunc(paths, func(path string) bool {
+		return !strings.Contains(readFile(t, path), "# Quick start")
+	})
 	if len(paths) == 0 {
-		t.Fatalf("Glob() = %v, %v, want some pages", paths, err)
+		t.Fatal("found no quick start, want some")
 	}
 	for _, path := range paths {
-		call := fmt.Sprintf("open(t, %q)", strings.TrimPrefix(path, "../../../"))
-		if !strings.Contains(string(source), call) {
-			t.Errorf("no test calls %s", call)
+		arguments := fmt.Sprintf("(t, %q)", strings.TrimPrefix(path, "../../../"))
+		if !strings.Contains(string(source), arguments) {
+			t.Errorf("no test calls open%s", arguments)
 		}
 	}
+}
+
+// openQuickStart is like open, but keeps only the blocks of the page's quick start.
+func openQuickStart(t *testing.T, path string) *page {
+	p := open(t, path)
+	p.blocks = p.section("Quick start")
+	return p
 }
 
 func TestQuickStartReadme(t *testing.T) {
@@ -56,9 +68,9 @@ func TestQuickStartReadme(t *testing.T) {
 	// The Go snippet is the body of the program that TestQuickStartGo runs.
 	body := strings.ReplaceAll("\n"+p.next("go"), "\n", "\n\t")
 	body = strings.ReplaceAll(strings.TrimSuffix(body, "\t"), "\n\t\n", "\n\n")
-	p.wantContains(readFile(t, p.root+"/docs/getting-started/go.md"), "func main() {"+body+"}\n")
+	p.wantContains(readFile(t, p.root+"/docs/frameworks/go.md"), "func main() {"+body+"}\n")
 
-	p.wantContains(readFile(t, p.root+"/docs/how-to/cache.md"), p.next("java"))
+	p.wantContains(readFile(t, p.root+"/docs/frameworks/spring-boot.md"), p.next("java"))
 
 	// The commands in the table of optional features.
 	p.sh("export PATH=$PWD/bin:$PATH")
@@ -106,7 +118,7 @@ func TestQuickStartFirstCluster(t *testing.T) {
 func TestQuickStartGo(t *testing.T) {
 	t.Parallel()
 	pgtest.Require(t)
-	p := open(t, "docs/getting-started/go.md")
+	p := openQuickStart(t, "docs/frameworks/go.md")
 	p.enter("counter")
 	p.sh(fmt.Sprintf("ln -s '%s' ../klatch", p.root))
 	program := p.next("go")
@@ -143,7 +155,7 @@ func TestQuickStartNodeJS(t *testing.T) {
 	if !alone(t) {
 		return
 	}
-	p := open(t, "docs/getting-started/nodejs.md")
+	p := openQuickStart(t, "docs/frameworks/express.md")
 	p.serve(p.next("sh"))
 	p.enter("app")
 	// Instead of downloading the packages, check that make tools has installed the same major versions.
@@ -201,7 +213,7 @@ func TestQuickStartPython(t *testing.T) {
 	if !alone(t) {
 		return
 	}
-	p := open(t, "docs/getting-started/python.md")
+	p := openQuickStart(t, "docs/frameworks/django.md")
 	p.serve(p.next("sh"))
 	p.enter("app")
 	p.installPython()
@@ -236,7 +248,7 @@ func TestQuickStartFlask(t *testing.T) {
 	if !isolated(t) {
 		return
 	}
-	p := open(t, "docs/getting-started/flask.md")
+	p := openQuickStart(t, "docs/frameworks/flask.md")
 	p.countAndLogOut()
 	p.runWithCheckout(p.next("sh")) // finds the remember cookie
 	p.stopApplication("flask run")
@@ -248,7 +260,7 @@ func TestQuickStartFastAPI(t *testing.T) {
 	if !isolated(t) {
 		return
 	}
-	p := open(t, "docs/getting-started/fastapi.md")
+	p := openQuickStart(t, "docs/frameworks/fastapi.md")
 	p.countAndLogOut()
 	p.stopApplication("uvicorn")
 	p.extend("python", "app.py")
@@ -287,13 +299,19 @@ func TestQuickStartJava(t *testing.T) {
 	if !alone(t) {
 		return
 	}
-	p := open(t, "docs/getting-started/java.md")
+	p := openQuickStart(t, "docs/frameworks/spring-boot.md")
 	p.sh("mkdir clients && cp -a '" + p.root + "/clients/java' clients")
 	// make tools has downloaded the dependencies. In the namespace, Java takes every user for root.
 	p.sh(`test -w ~root || MAVEN_OPTS+=" -Duser.home=$HOME"`)
 	p.sh(`mvn() { MAVEN_OPTS="-XX:TieredStopAtLevel=1 $MAVEN_OPTS" command mvn --batch-mode --offline "$@"; }`)
-	p.serve(p.next("sh"))
-	p.sh("test -f " + p.find(p.text, "Copy `(.+?)`"))
+	build := p.next("sh")
+	p.serve(build)
+
+	tomcat := openQuickStart(t, "docs/frameworks/tomcat.md")
+	p.wantContains(tomcat.next("sh"), build)
+	p.sh("test -f " + p.find(tomcat.text, "Copy `(.+?)`"))
+	p.wantContains(tomcat.next("xml"), `className="klatch.tomcat.KlatchManager"`) // make clients runs it in Tomcat
+
 	p.enter("app")
 	p.save("xml", "pom.xml")
 	p.sh("mkdir -p src/main/java/demo")
@@ -307,7 +325,6 @@ func TestQuickStartJava(t *testing.T) {
 	p.extend("properties", "application.properties")
 	p.save("java", "src/main/java/demo/Reports.java")
 	p.verifyOwnCache()
-	p.wantContains(p.next("xml"), `className="klatch.tomcat.KlatchManager"`) // make clients runs it in a real Tomcat
 	if len(p.blocks) > 0 {
 		t.Fatalf("remaining blocks = %q, want none", p.blocks)
 	}
@@ -319,6 +336,15 @@ func TestQuickStartJava(t *testing.T) {
 	p.write("pom.xml", p.replace(p.sh("cat pom.xml"), "</dependencies>", p.next("xml")+"</dependencies>"))
 	p.extend("properties", "application.properties")
 	cache.verify("SERVER_PORT=8081 mvn -q spring-boot:run")
+}
+
+// Spring Session needs only the dependency and the properties that TestQuickStartJava runs.
+func TestQuickStartSpringSession(t *testing.T) {
+	p := openQuickStart(t, "docs/frameworks/spring-session.md")
+	boot := readFile(t, p.root+"/docs/frameworks/spring-boot.md")
+	for line := range strings.Lines(p.next("xml") + p.next("properties")) {
+		p.wantContains(boot, line)
+	}
 }
 
 func TestQuickStartDockerComposeIsNotRun(t *testing.T) {

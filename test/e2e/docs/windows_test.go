@@ -31,7 +31,7 @@ func TestCounterOnWindows(t *testing.T) {
 	if os.Getenv("WINEPREFIX") == "" {
 		testkit.Unavailable(t, "Wine is not set up; run make test-windows")
 	}
-	p := open(t, "docs/getting-started/go.md")
+	p := openQuickStart(t, "docs/frameworks/go.md")
 	p.enter("counter")
 	program := p.replace(p.next("go"), `"log"`, `"log"; "os"; "os/signal"`)
 	program = p.replace(program, "defer node.Close()", closeOnInterrupt)

@@ -168,7 +168,7 @@ test("NestJS serves its pages while klatch is down", async (t) => {
   assert.deepEqual([await server.read(1), await server.read(1)], ["second", "second"]);
 });
 
-// The steps of docs/how-to/cache.md. During each rollout, servers of two consecutive steps run side by side.
+// The steps of docs/frameworks/express.md. In each rollout, servers of two consecutive steps run side by side.
 describe("a rolling deployment from Redis to klatch", { timeout: 120_000 }, () => {
   const writeOnly = (store) => Object.assign(store, { get: async () => undefined, getMany: async () => [] });
   const STEPS = [

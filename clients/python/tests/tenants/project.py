@@ -25,7 +25,7 @@ SHARED_APPS = ["django_tenants", "customers", "klatch.django", *APPS]
 
 
 def options_in_guide():
-    guide = (Path(__file__).parents[4] / "docs/how-to/django.md").read_text("utf-8")
+    guide = (Path(__file__).parents[4] / "docs/frameworks/django.md").read_text("utf-8")
     section = guide.partition("## Many sites in one process")[2]
     names = {}
     exec(section.split("```")[1].removeprefix("python"), names)

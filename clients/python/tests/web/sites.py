@@ -169,7 +169,7 @@ def locked(*steps):
 
 def recipe(guide, heading):
     """Return the first code under a heading of a guide."""
-    text = (Path(__file__).parents[4] / f"docs/how-to/{guide}.md").read_text("utf-8")
+    text = (Path(__file__).parents[4] / f"docs/frameworks/{guide}.md").read_text("utf-8")
     return textwrap.dedent(re.search(rf"# {heading}\n.+?```python\n(.+?)```", text, re.DOTALL)[1])
 
 

@@ -339,7 +339,7 @@ class ImportTests(TestCase):
         self.enterContext(warnings.catch_warnings(action="ignore", category=DeprecationWarning))  # of the signer
 
     def run_script(self, app):
-        script = recipe("flask", "From Flask-Session").replace("redis://127.0.0.1:6379/0", self.url)
+        script = recipe("flask", "Moving from Redis").replace("redis://127.0.0.1:6379/0", self.url)
         with (
             mock.patch.dict(sys.modules, app=SimpleNamespace(app=app)),
             contextlib.redirect_stdout(io.StringIO()) as output,

@@ -148,7 +148,7 @@ class SpringCacheTest extends SpringCacheFixture {
         }
     }
 
-    /** Has the methods of docs/how-to/cache.md. */
+    /** Has the methods of docs/frameworks/spring-boot.md. */
     @Import(Shop.class)
     static class Guide {
         private final JdbcTemplate sql = SQL;
@@ -252,8 +252,8 @@ class SpringCacheTest extends SpringCacheFixture {
 
     @Test
     void guideWorks() throws IOException {
-        String guide = Files.readString(Path.of("../../docs/how-to/cache.md")).split("\n## Spring\n")[1];
-        String[] blocks = guide.split("```\\w*\n");
+        String guide = Files.readString(Path.of("../../docs/frameworks/spring-boot.md"));
+        String[] blocks = guide.split("\n## Cache\n")[1].split("```\\w*\n");
         String source = Files.readString(Path.of("src/test/java/klatch/cache/SpringCacheTest.java"));
         assertTrue(source.replaceAll("\\s", "").contains(blocks[3].replaceAll("\\s", "")), blocks[3]);
         String[] properties = blocks[1]
