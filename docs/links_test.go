@@ -16,13 +16,19 @@ var (
 	heading   = regexp.MustCompile(`(?m)^#+ (.*)$`)
 	noAnchor  = regexp.MustCompile(`[^\pL\pN_\- ]`)
 	docsPath  = regexp.MustCompile(`\bdocs/[\w/-]+\.(?:md|yaml|svg|webp)(?:#[\w-]+)?`)
+	// A comment may name a heading in words: "Saving" of PAGE, "Saving" in PAGE, or PAGE, under "Saving".
+	headingBefore = regexp.MustCompile(`"(?P<heading>[^"\n]+)" (?:of|in) (?P<page>docs/[\w/-]+\.md)`)
+	headingAfter  = regexp.MustCompile(`(?P<page>docs/[\w/-]+\.md)[\w ,]* under "(?P<heading>[^"\n]+)"`)
 )
 
 // TestLinksResolve checks the target and the anchor of every relative link in the repository's Markdown files.
 func TestLinksResolve(t *testing.T) {
 	t.Chdir("..")
 	checked := 0
-	for _, path := range files(t, ".md") {
+	for _, path := range files(t) {
+		if filepath.Ext(path) != ".md" {
+			continue
+		}
 		for _, match := range link.FindAllStringSubmatch(prose(t, path), -1) {
 			target := match[1]
 			if strings.Contains(target, ":") {
@@ -40,19 +46,40 @@ func TestLinksResolve(t *testing.T) {
 	}
 }
 
-// TestPathsInSourcesResolve checks the pages that comments, error messages, scripts and alert rules refer to.
+// TestPathsInSourcesResolve checks the pages and headings that comments, error messages, scripts and alert rules refer
+// to, in files of every kind.
 func TestPathsInSourcesResolve(t *testing.T) {
 	t.Chdir("..")
-	checked := 0
-	for _, path := range files(t, "", ".go", ".sh", ".yml", ".yaml", ".mjs", ".conf", ".example", ".gnuplot") {
-		for _, target := range docsPath.FindAllString(read(t, path), -1) {
+	checked := map[string]int{}
+	for _, path := range files(t) {
+		if filepath.Ext(path) == ".md" {
+			continue
+		}
+		for _, target := range citations(read(t, path)) {
 			checkTarget(t, path, target)
-			checked++
+			checked[filepath.Ext(path)]++
 		}
 	}
-	if checked == 0 {
-		t.Error("checked 0 paths, want at least one")
+	for _, extension := range []string{".go", ".java", ".js", ".py", ".sh", ".yml"} {
+		if checked[extension] == 0 {
+			t.Errorf("checked 0 paths in %s files, want at least one", extension)
+		}
 	}
+}
+
+// citations returns the files of the manual that source refers to, each with its anchor if it has one.
+func citations(source string) []string {
+	if !strings.Contains(source, "docs/") {
+		return nil
+	}
+	targets := docsPath.FindAllString(source, -1)
+	for _, pattern := range []*regexp.Regexp{headingBefore, headingAfter} {
+		for _, match := range pattern.FindAllStringSubmatch(source, -1) {
+			page := match[pattern.SubexpIndex("page")]
+			targets = append(targets, page+"#"+anchorOf(match[pattern.SubexpIndex("heading")]))
+		}
+	}
+	return targets
 }
 
 // checkTarget reports an error unless target, a path with an optional anchor, exists.
@@ -70,15 +97,22 @@ func checkTarget(t *testing.T, source, target string) {
 func anchors(text string) map[string]bool {
 	names := map[string]bool{}
 	for _, match := range heading.FindAllStringSubmatch(text, -1) {
-		names[strings.ReplaceAll(noAnchor.ReplaceAllString(strings.ToLower(match[1]), ""), " ", "-")] = true
+		names[anchorOf(match[1])] = true
 	}
 	return names
 }
 
-// files lists the source files below the working directory that have one of the extensions.
-func files(t *testing.T, extensions ...string) []string {
+func anchorOf(title string) string {
+	return strings.ReplaceAll(noAnchor.ReplaceAllString(strings.ToLower(title), ""), " ", "-")
+}
+
+// files lists the source files below the working directory.
+func files(t *testing.T) []string {
 	t.Helper()
-	generated := []string{".git", "bin", "klatch-data", "node_modules"}
+	generated := []string{
+		".git", ".mypy_cache", ".ruff_cache", ".venv", "__pycache__", "bin", "build", "klatch-data", "node_modules",
+		"target",
+	}
 	var paths []string
 	err := filepath.WalkDir(".", func(path string, entry fs.DirEntry, err error) error {
 		if err != nil {
@@ -87,7 +121,7 @@ func files(t *testing.T, extensions ...string) []string {
 		if entry.IsDir() && slices.Contains(generated, entry.Name()) {
 			return fs.SkipDir
 		}
-		if entry.Type().IsRegular() && slices.Contains(extensions, filepath.Ext(path)) {
+		if entry.Type().IsRegular() {
 			paths = append(paths, path)
 		}
 		return nil
