@@ -36,12 +36,3 @@ set output "benchmarks-caches.svg"
 set title "CPU time per request relative to klatch (lower is better)"
 set xrange [-0.6:4.6]
 plot for [i = 2:5] data index "caches" using (column(i) / $2):xtic(1) title columnheader(i)
-
-set terminal svg size 720,245 background "white" font "sans-serif,13" noenhanced
-set output "benchmarks-tomcat.svg"
-set title "Tomcat requests per second (higher is better)"
-set xrange [0:3000]
-set yrange [5.6:-0.6]
-unset grid
-plot data index "tomcat" using 2:0:(0):2:($0 - 0.35):($0 + 0.35):3:ytic(1) with boxxyerror linecolor variable notitle, \
-	data index "tomcat" using 2:0:(strcol(2)) with labels left offset 0.3, 0 notitle

@@ -47,8 +47,6 @@ func TestQuickStartReadme(t *testing.T) {
 		return
 	}
 	p := open(t, "README.md")
-	p.next("") // the diagram
-
 	p.address = p.find(p.text, `console at <http://(.+?)>`)
 	p.serve(p.next("sh"))
 	p.await(func() error {
@@ -72,9 +70,10 @@ func TestQuickStartReadme(t *testing.T) {
 
 	p.wantContains(readFile(t, p.root+"/docs/frameworks/spring-boot.md"), p.next("java"))
 
-	// The commands in the table of optional features.
+	// The commands in the manual's table of optional features.
+	index := readFile(t, p.root+"/docs/README.md")
 	p.sh("export PATH=$PWD/bin:$PATH")
-	for _, span := range regexp.MustCompile("(?m)^\\| \\[.*?`(klatch .+?)`").FindAllStringSubmatch(p.text, -1) {
+	for _, span := range regexp.MustCompile("(?m)^\\| \\[.*?`(klatch .+?)`").FindAllStringSubmatch(index, -1) {
 		command := span[1]
 		if strings.HasPrefix(command, "klatch serve") {
 			p.stop()
