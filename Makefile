@@ -143,9 +143,9 @@ simulate: bin/go.work bin/gotestsum ## run the simulated faults and the models w
 
 # The tests mostly wait for records to expire, so many run in parallel.
 .PHONY: test-couchbase
-test-couchbase: ## test the driver and sessions on your own server (COUCHBASE=couchbase://HOST/BUCKET): docs/how-to/couchbase.md
+test-couchbase: ## test the driver and sessions on your own server (COUCHBASE=couchbase://HOST/BUCKET): docs/operations/couchbase.md
 	@test -n "$$COUCHBASE" || { echo "use: make test-couchbase COUCHBASE=couchbase://HOST/BUCKET (or COUCHBASE=simulated)"; \
-		echo "Set KLATCH_STORE_USER and KLATCH_STORE_PASSWORD first. See docs/how-to/couchbase.md#testing-your-server."; exit 1; }
+		echo "Set KLATCH_STORE_USER and KLATCH_STORE_PASSWORD first. See docs/operations/couchbase.md#testing-your-server."; exit 1; }
 	@$(GO) test -C test/couchbase -tags e2e -count=1 -parallel 12 -timeout 20m -run '^TestServer$$' -v . | grep --line-buffered -v '^=== '
 
 .PHONY: fuzz
@@ -164,7 +164,7 @@ vuln: ## check the dependencies against the Go vulnerability database
 ##@ Tests that need external programs (Linux; tests with network namespaces need root)
 
 .PHONY: tools
-tools: ## install what the other targets need beyond Go; uses sudo (for subsets, see docs/contributing/tests.md)
+tools: ## install what the other targets need beyond Go; uses sudo (for subsets, see docs/contributing/testing.md)
 	test/tools.sh $(if $(ALL),all,$(if $(GATE),gate,$(if $(KUBERNETES),kubernetes,$(if $(RUNTIMES),runtimes,$(if $(EMULATORS),emulators,$(if $(DOCS),docs,full))))))
 
 # How many clusters the end-to-end tests run in parallel. They are mostly idle, so this may exceed the CPU count.

@@ -305,7 +305,7 @@ func TestOpenFormsAClusterFromOneURL(t *testing.T) {
 		t.Errorf("the working directory has %v, %v, want no files", files, err)
 	}
 
-	// docs/how-to/security.md has this condition.
+	// docs/operations/security.md has this condition.
 	const count = "SELECT count(*) FROM klatch.records WHERE key = 'default/n/#secrets'"
 	if rows, err := server.Exec(user, count); rows != "1" || err != nil {
 		t.Errorf("%s = %q, %v, want 1", count, rows, err)

@@ -9,7 +9,7 @@
 #   docker compose -f docker-compose.yml -f deploy/couchbase/compose.yml up  with Couchbase as the store
 #   docker compose -f docker-compose.yml -f deploy/tls/compose.yml up        with TLS on the nodes' ports
 #
-# The APIs always require tokens, and traffic between nodes is always encrypted. docs/how-to/docker.md explains this
+# The APIs always require tokens, and traffic between nodes is always encrypted. docs/operations/docker.md explains this
 # file, and .env.example lists its variables.
 
 name: klatch

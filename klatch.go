@@ -33,7 +33,7 @@ type Node struct {
 	named   func(tenant string) *Tenant
 }
 
-// runningNode is a *node.Node; see docs/contributing/structure.md#keeping-klatch-cheap-to-import.
+// runningNode is a *node.Node; see docs/contributing/architecture.md#keeping-klatch-cheap-to-import.
 type runningNode interface {
 	Middleware(next http.Handler) http.Handler
 	Name() string

@@ -32,7 +32,7 @@ var (
 //     call fails with [ErrTenantRequired], unless the cluster has only the default tenant.
 //   - Otherwise, as with [context.Background], it is the default tenant.
 type Tenant struct {
-	scope     any // a *node.Scope; see docs/contributing/structure.md#keeping-klatch-cheap-to-import
+	scope     any // a *node.Scope; see docs/contributing/architecture.md#keeping-klatch-cheap-to-import
 	sessions  *session.Manager
 	documents Documents
 }

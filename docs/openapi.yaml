@@ -260,7 +260,7 @@ paths:
       operationId: listMembers
       security: [{ token: [read] }]
       summary: List the live nodes that serve this API
-      description: For discovery; see docs/reference/clients.md. During a store outage, it is the last known list.
+      description: For discovery; see docs/contributing/clients.md. During a store outage, it is the last known list.
       responses:
         "200":
           description: The nodes. Loopback addresses are listed only to callers on the same host.
@@ -2243,7 +2243,7 @@ components:
       description: |
         What the web request has seen, against which its change is validated. Without it, the change is merged
         unchecked. It excludes `seen`, `merge` and paths in `delete`. For a new session, it has the version
-        "0" and no attributes, and only describes the request. See docs/reference/clients.md.
+        "0" and no attributes, and only describes the request. See docs/contributing/clients.md.
       required: [version]
       additionalProperties: false
       properties:
@@ -2308,7 +2308,7 @@ components:
       properties:
         name:
           type: string
-          description: "For example, `store-down`. See docs/how-to/troubleshooting.md for the full list."
+          description: "For example, `store-down`. See docs/operations/troubleshooting.md for the full list."
         text: { type: string, description: The problem and its remedy. }
         since: { type: string, format: date-time }
     Member:

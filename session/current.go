@@ -25,8 +25,8 @@ import (
 // Changes are saved before the first byte of the response is sent. Later changes are logged and discarded, and methods
 // that return an error return [ErrLate]. To change a session while streaming a response, use [Manager.Update].
 type Current struct {
-	// A *requestState, or nil without the middleware. See docs/contributing/structure.md#keeping-klatch-cheap-to-import
-	// for why it is not typed.
+	// A *requestState, or nil without the middleware. See
+	// docs/contributing/architecture.md#keeping-klatch-cheap-to-import for why it is not typed.
 	state any
 }
 

@@ -18,7 +18,7 @@
 //
 // Other requests overlap. A save merges the request's changes into the latest state if nothing that the request has
 // read has changed. Otherwise one of the two loses: the save overwrites the other request's changes, is dropped, or
-// fails with [ErrConflict]; docs/reference/concurrent-requests.md has the rule. [Current.Add] and [Current.Append] lose
+// fails with [ErrConflict]; docs/topics/concurrent-requests.md has the rule. [Current.Add] and [Current.Append] lose
 // nothing if the key is not read. Use [Current.Lock] for side effects that must not repeat, such as a payment. A save
 // never resurrects a deleted session.
 //

@@ -16,7 +16,7 @@ const Never time.Duration = -1
 type Session struct{ view sessionView }
 
 // sessionView is always a *sessiondb.Session. Naming that type here would slow down the compilation of every package
-// that uses Session; see docs/contributing/structure.md#keeping-klatch-cheap-to-import.
+// that uses Session; see docs/contributing/architecture.md#keeping-klatch-cheap-to-import.
 type sessionView interface {
 	fmt.Formatter
 	ID() string

@@ -1,4 +1,4 @@
-# The gate's fast tests and linters, for Go and for the clients. docs/contributing/ci.md describes the rest.
+# The gate's fast tests and linters, for Go and for the clients. docs/contributing/testing.md describes the rest.
 name: Test
 
 on:

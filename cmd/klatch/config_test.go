@@ -61,7 +61,7 @@ func TestSettingSourcesAreEquivalent(t *testing.T) {
 }
 
 func TestConfigAllowsTheVariablesOfClients(t *testing.T) {
-	specification, err := os.ReadFile("../../docs/reference/clients.md")
+	specification, err := os.ReadFile("../../docs/contributing/clients.md")
 	names := regexp.MustCompile(`KLATCH_[A-Z_]+`).FindAllString(string(specification), -1)
 	if len(names) == 0 {
 		t.Fatalf("the client specification names no variables (error %v), want some", err)

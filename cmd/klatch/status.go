@@ -105,7 +105,7 @@ func describeRacing(tenants []string) string {
 func describeUnchecked(tenants []string) string {
 	return "Tenants whose recent saves named no snapshot: " + nameSome(tenants) + ". " +
 		"Their concurrent requests are merged unchecked, which a visitor can exploit. " +
-		"Make their clients send one; see docs/reference/concurrent-requests.md."
+		"Make their clients send one; see docs/topics/concurrent-requests.md."
 }
 
 func describeSessions(s agent.SessionCount, now time.Time) string {

@@ -1,4 +1,4 @@
-# Couchbase as the store of the nodes in docker-compose.yml. See docs/how-to/docker.md.
+# Couchbase as the store of the nodes in docker-compose.yml. See docs/operations/docker.md.
 #
 #   docker compose -f docker-compose.yml -f deploy/couchbase/compose.yml up
 

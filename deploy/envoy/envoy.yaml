@@ -1,9 +1,9 @@
 # Envoy in front of a klatch cluster. Port 8001 is sticky; port 8002 is not. Fill in your addresses, copy the file to
-# /etc/envoy, and add Envoy's address to the nodes' --trusted-proxies. See docs/how-to/high-availability.md for a
+# /etc/envoy, and add Envoy's address to the nodes' --trusted-proxies. See docs/operations/production.md for a
 # comparison of load balancers.
 #
 # Do not check a page instead of /readyz: checks send no cookie, so each could create a session.
-# An empty static file of that name will do. See docs/how-to/high-availability.md#health-checks.
+# An empty static file of that name will do. See docs/operations/production.md#health-checks.
 #
 # This file has never been run. Test it first with: make e2e RUN=Envoy
 static_resources:

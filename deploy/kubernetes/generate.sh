@@ -5,7 +5,7 @@
 set -euo pipefail
 
 render() { # FLAG…
-	echo "# Generated from deploy/helm/klatch by: make kubernetes. See docs/how-to/kubernetes.md."
+	echo "# Generated from deploy/helm/klatch by: make kubernetes. See docs/operations/kubernetes.md."
 	# Helm versions differ in the blank lines they emit between documents. kubectl chooses the namespace.
 	helm template klatch "$(dirname "$0")/../helm/klatch" --namespace default --skip-tests \
 		--set image.repository=klatch,image.tag=dev "$@" | grep -v -e '^# Source: ' -e '^$' -e '^  namespace: '

@@ -1,4 +1,4 @@
-# Generated from deploy/helm/klatch by: make kubernetes. See docs/how-to/kubernetes.md.
+# Generated from deploy/helm/klatch by: make kubernetes. See docs/operations/kubernetes.md.
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

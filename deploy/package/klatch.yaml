@@ -1,5 +1,5 @@
 # Configuration for this klatch node. See "man klatch-serve" for all settings. Commented-out settings are examples.
-# docs/how-to/production.md has a complete configuration for three machines.
+# docs/operations/production.md has a complete configuration for three machines.
 #
 #   klatch check config --config /etc/klatch/klatch.yaml    validates this file
 #   systemctl restart klatch                                applies changes
@@ -7,7 +7,7 @@
 # Storage for sessions, documents and tenants. SQLite serves one machine; for several, see the next section.
 store.url: sqlite:/var/lib/klatch/sqlite/klatch.db
 
-# Keys for encrypting records at rest. Read docs/how-to/security.md before setting this.
+# Keys for encrypting records at rest. Read docs/operations/security.md before setting this.
 #store.key-file: /etc/klatch/store.key
 
 # --- Several machines, without a database -----------------------------------------------------------------------------

@@ -1,4 +1,4 @@
-# Alerting rules for klatch. See docs/reference/alerts.md for what each alert means and how to respond.
+# Alerting rules for klatch. See docs/operations/monitoring.md#alerts for what each alert means and how to respond.
 #
 # The target labels cluster, namespace and job together identify a klatch cluster; the first two may be missing. Every
 # aggregation must keep all three, or a healthy cluster would hide the failure of another one.
@@ -17,7 +17,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Prometheus cannot scrape any klatch node."
-          runbook: docs/reference/alerts.md#klatchallnodesdown
+          runbook: docs/operations/monitoring.md#klatchallnodesdown
 
       - alert: KlatchTargetDown
         expr: up{job="klatch"} == 0
@@ -25,7 +25,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Prometheus cannot scrape {{ $labels.instance }}, so no other alert covers it."
-          runbook: docs/reference/alerts.md#klatchtargetdown
+          runbook: docs/operations/monitoring.md#klatchtargetdown
 
       # Load balancers send no requests in this state, so KlatchHighErrorRate does not fire.
       - alert: KlatchNoNodeReady
@@ -34,7 +34,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No klatch node is ready."
-          runbook: docs/reference/alerts.md#klatchnonodeready
+          runbook: docs/operations/monitoring.md#klatchnonodeready
 
       # A node that starts without a quorum reports store-waiting. A node merely partitioned from the leader is not an
       # outage.
@@ -46,7 +46,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The embedded store has no quorum: all writes fail."
-          runbook: docs/reference/alerts.md#klatchnoquorum
+          runbook: docs/operations/monitoring.md#klatchnoquorum
 
       - alert: KlatchNodeDown
         expr: max by (cluster, namespace, job) (klatch_cluster_members{state="failed"}) > 0
@@ -54,14 +54,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} nodes have crashed or are partitioned."
-          runbook: docs/reference/alerts.md#klatchnodedown
+          runbook: docs/operations/monitoring.md#klatchnodedown
 
       - alert: KlatchNodeCrashLooping
         expr: changes(process_start_time_seconds{job="klatch"}[15m]) >= 2
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has started {{ $value }} times again within 15 minutes."
-          runbook: docs/reference/alerts.md#klatchnodecrashlooping
+          runbook: docs/operations/monitoring.md#klatchnodecrashlooping
 
       - alert: KlatchStoreWritesFailing
         expr: klatch_problem{problem=~"store-down|store-read-only|store-full"} == 1
@@ -69,7 +69,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has the problem {{ $labels.problem }}: changes of sessions are refused."
-          runbook: docs/reference/alerts.md#klatchstorewritesfailing
+          runbook: docs/operations/monitoring.md#klatchstorewritesfailing
 
       - alert: KlatchStorePartlyUnavailable
         expr: max by (cluster, namespace, job) (klatch_problem{problem="store-partial"}) == 1
@@ -77,7 +77,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Some sessions fail: a Couchbase server is down or full, or replicas are missing. klatch status says whether to fail over, free memory or rebalance."
-          runbook: docs/reference/alerts.md#klatchstorepartlyunavailable
+          runbook: docs/operations/monitoring.md#klatchstorepartlyunavailable
 
       - alert: KlatchPropagationSlow
         expr: >
@@ -87,7 +87,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} receives invalidations late, and so reads the store more often."
-          runbook: docs/reference/alerts.md#klatchpropagationslow
+          runbook: docs/operations/monitoring.md#klatchpropagationslow
 
       - alert: KlatchHighErrorRate
         expr: >
@@ -97,7 +97,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the requests to the listener {{ $labels.listener }} fail."
-          runbook: docs/reference/alerts.md#klatchhigherrorrate
+          runbook: docs/operations/monitoring.md#klatchhigherrorrate
 
       - alert: KlatchHighLockContention
         expr: >
@@ -107,7 +107,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Requests to {{ $labels.instance }} wait long for locked sessions."
-          runbook: docs/reference/alerts.md#klatchhighlockcontention
+          runbook: docs/operations/monitoring.md#klatchhighlockcontention
 
       # Compares the last 15 minutes with the last day, for tenants with at least one request per second.
       - alert: KlatchLowCacheHitRate
@@ -123,7 +123,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The cache serves only {{ $value | humanizePercentage }} of the requests to the tenant {{ $labels.tenant }}, far less than in the last day."
-          runbook: docs/reference/alerts.md#klatchlowcachehitrate
+          runbook: docs/operations/monitoring.md#klatchlowcachehitrate
 
       - alert: KlatchLowDiskSpace
         expr: klatch_problem{problem="disk-low"} == 1
@@ -131,7 +131,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The disk of the store is nearly full on {{ $labels.instance }}."
-          runbook: docs/reference/alerts.md#klatchlowdiskspace
+          runbook: docs/operations/monitoring.md#klatchlowdiskspace
 
       - alert: KlatchBackupStale
         expr: time() - klatch_backup_last_success_timestamp_seconds > 2 * klatch_backup_interval_seconds
@@ -139,7 +139,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has no scheduled backup from the last two intervals."
-          runbook: docs/reference/alerts.md#klatchbackupstale
+          runbook: docs/operations/monitoring.md#klatchbackupstale
 
       - alert: KlatchCertificateExpiring
         expr: klatch_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
@@ -147,7 +147,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The certificate {{ $labels.file }} of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}."
-          runbook: docs/reference/alerts.md#klatchcertificateexpiring
+          runbook: docs/operations/monitoring.md#klatchcertificateexpiring
 
       - alert: KlatchProblem
         expr: klatch_problem{problem!~"store-down|store-partial|store-read-only|store-full|disk-low"} == 1
@@ -155,4 +155,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has the problem {{ $labels.problem }}."
-          runbook: docs/reference/alerts.md#klatchproblem
+          runbook: docs/operations/monitoring.md#klatchproblem

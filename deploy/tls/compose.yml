@@ -1,5 +1,5 @@
 # TLS on the ports of the nodes in docker-compose.yml: the API, the console, Redis and the caching proxy. The site's
-# two ports stay plain HTTP, because no browser trusts this CA. See docs/how-to/docker.md.
+# two ports stay plain HTTP, because no browser trusts this CA. See docs/operations/docker.md.
 #
 #   docker compose -f docker-compose.yml -f deploy/tls/compose.yml up
 

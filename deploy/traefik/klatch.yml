@@ -1,7 +1,7 @@
 # Routes for traefik.yml. Traefik reloads this file when it changes.
 #
 # Do not check a page instead of /readyz: checks send no cookie, so each could create a session.
-# An empty static file of that name will do. See docs/how-to/high-availability.md#health-checks.
+# An empty static file of that name will do. See docs/operations/production.md#health-checks.
 http:
   routers:
     sticky: &router

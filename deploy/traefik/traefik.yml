@@ -1,6 +1,6 @@
 # Traefik 3 in front of a klatch cluster. Port 8001 is sticky; port 8002 is not. Fill in your addresses here and in
 # klatch.yml, copy both files to /etc/traefik, and add Traefik's address to the nodes' --trusted-proxies. See
-# docs/how-to/high-availability.md for a comparison of load balancers.
+# docs/operations/production.md for a comparison of load balancers.
 global:
   checkNewVersion: false
   sendAnonymousUsage: false

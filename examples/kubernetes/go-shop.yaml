@@ -1,4 +1,4 @@
-# The Go shop of examples/shop. Each pod is a klatch node, so it needs no chart. See docs/how-to/kubernetes.md.
+# The Go shop of examples/shop. Each pod is a klatch node, so it needs no chart. See docs/operations/kubernetes.md.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

@@ -1,4 +1,4 @@
-# The shop of examples/express, as a client of the Helm release "klatch". See docs/how-to/kubernetes.md.
+# The shop of examples/express, as a client of the Helm release "klatch". See docs/operations/kubernetes.md.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

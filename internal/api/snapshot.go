@@ -19,7 +19,7 @@ import (
 const maxBookkeeping = 32
 
 // snapshotBody is the field "snapshot" of a change: what the web request has seen of its session. The protocol is in
-// docs/reference/clients.md, under "Saving".
+// docs/contributing/clients.md, under "Saving".
 type snapshotBody struct {
 	Version     string   `json:"version"`
 	Saved       string   `json:"saved"`

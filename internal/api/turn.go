@@ -12,7 +12,7 @@ import (
 	"klatch/internal/sessiondb/races"
 )
 
-// This file has the calls' part in turns. The protocol is in docs/reference/clients.md, under "Turns".
+// This file has the calls' part in turns. The protocol is in docs/contributing/clients.md, under "Turns".
 
 const (
 	// actionHeader names the web request on whose behalf a client calls: "ID METHOD PATH".

@@ -11,7 +11,8 @@ import (
 )
 
 // This file has all the generic code, which every package that uses a cache compiles again. It only converts keys and
-// values, and reaches the rest through interfaces; see docs/contributing/structure.md#keeping-klatch-cheap-to-import.
+// values, and reaches the rest through interfaces; see
+// docs/contributing/architecture.md#keeping-klatch-cheap-to-import.
 
 // Options configure a [Cache]. klatch.CacheOptions has the same fields, and documents them.
 type Options[K comparable, V any] struct {

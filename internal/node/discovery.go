@@ -20,7 +20,7 @@ import (
 )
 
 // Nodes that share a database server need no other configuration. Their liveness records are the seed list, and the
-// store holds the cluster secret. See docs/design/decisions.md#discovery-through-the-store.
+// store holds the cluster secret. See docs/contributing/architecture.md#discovery-through-the-store.
 
 // discovery finds a node's peers and their secret through the store.
 type discovery struct {

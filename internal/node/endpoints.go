@@ -8,7 +8,7 @@ import (
 	"klatch/proto"
 )
 
-// APIMember is a live node that serves the HTTP API. See docs/reference/clients.md.
+// APIMember is a live node that serves the HTTP API. See docs/contributing/clients.md.
 type APIMember struct {
 	Name       string `json:"name"`
 	ID         string `json:"id"`

@@ -10,7 +10,7 @@ import (
 // ownSettings names a framework, and its counterparts of the node settings that its client ignores.
 type ownSettings struct{ name, timeout, cookie, locks string }
 
-// frameworks is keyed by the names that clients send with a save; see "Saving" in docs/reference/clients.md.
+// frameworks is keyed by the names that clients send with a save; see "Saving" in docs/contributing/clients.md.
 var frameworks = map[string]ownSettings{
 	"tomcat": {"Tomcat", "<session-timeout> in web.xml", "<cookie-config> in web.xml", "lockPaths of <Manager>"},
 	"spring-boot": {"Spring Boot", "server.servlet.session.timeout (with Spring Session, spring.session.timeout)",

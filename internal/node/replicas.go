@@ -12,7 +12,7 @@ import (
 )
 
 // The record engine decides what to replicate and what to accept. This file connects it to the cluster's streams. See
-// docs/design/decisions.md#replica-streams.
+// docs/contributing/architecture.md#replica-streams.
 
 func (s *services) replicates() bool { return s.config.Near.Replication != config.ReplicateOff }
 

@@ -59,7 +59,7 @@ func NewHandle(servers Servers) Handle { return Handle{servers} }
 func (Handle) sealed() {}
 
 // unwrap is not part of Sealed, because its result would make the whole node reachable from klatch.Config. See
-// docs/contributing/structure.md#keeping-klatch-cheap-to-import.
+// docs/contributing/architecture.md#keeping-klatch-cheap-to-import.
 func (h Handle) unwrap() Servers { return h.servers }
 
 // ServersOf returns the servers in a handle. For nil, it returns servers that refuse the settings for listeners.

@@ -18,7 +18,7 @@ const (
 	maxReplicaBytes = 16 << 10
 
 	// useValue is what a replica earns when a peer uses it, which saves a store read. That read takes the CPU time of
-	// about five deliveries, and also delays a request; see docs/design/scaling.md.
+	// about five deliveries, and also delays a request; see docs/operations/capacity.md#large-clusters.
 	useValue = 8
 	// allowance is what an account may spend per reportInterval without earning it. Light traffic is therefore always
 	// replicated, and a node notices when its peers begin to use replicas again.

@@ -36,7 +36,8 @@ const groupInterval = 10 * time.Millisecond
 
 // BenchmarkReplication measures what one write costs the whole cluster after its commit: encoding, sending, receiving
 // and applying its invalidation and its replica, over loopback. With 0 bytes, there is only the invalidation. A group
-// is the writes that share a frame. The cost of an idle cluster is subtracted. See docs/design/scaling.md.
+// is the writes that share a frame. The cost of an idle cluster is subtracted. See
+// docs/operations/capacity.md#large-clusters.
 func BenchmarkReplication(b *testing.B) {
 	for text := range strings.SplitSeq(*benchNodes, ",") {
 		nodes, err := strconv.Atoi(text)

@@ -1,4 +1,5 @@
-# Draws bin/replication.txt, the output of make bench NAME=ReplicationCost. docs/design/scaling.md explains the model.
+# Draws bin/replication.txt, the output of make bench NAME=ReplicationCost. docs/operations/capacity.md#large-clusters
+# explains the model.
 set terminal svg size 960,440 background "white" font "sans-serif,13"
 set output chart
 set multiplot layout 1,2

@@ -24,7 +24,7 @@ type Tenants interface {
 // Handle is the type from which session.Manager is defined. klatch's own packages convert between the two, so package
 // session needs no public constructor or accessor that programs could not use.
 type Handle struct {
-	tenants any // a Tenants; see docs/contributing/structure.md#keeping-klatch-cheap-to-import
+	tenants any // a Tenants; see docs/contributing/architecture.md#keeping-klatch-cheap-to-import
 }
 
 // NewHandle returns a handle for tenants.

@@ -11,7 +11,7 @@
 // changes a value replaces the whole session, as with other stores, except for the keys in the setting
 // session.independent. But a save never undoes an action's change, or restores what a concurrent request has deleted,
 // or set to nil or false. Such a save is dropped, or fails with [session.ErrConflict]; see
-// docs/how-to/session-adapters.md.
+// docs/frameworks/go-adapters.md#scs-and-gorillasessions.
 //
 // Values are encoded with [encoding/gob], so register custom types with [encoding/gob.Register]. The cookie is signed,
 // and also encrypted if an encryption key is given. A session's ID field holds its klatch session ID, which is not a

@@ -18,7 +18,7 @@ import (
 	"klatch/store/memory"
 )
 
-// This follows "Changing users" in docs/how-to/session-adapters.md.
+// This follows "Changing users" in docs/frameworks/go-adapters.md.
 func TestSaveAfterDestroyStartsUnrelatedSession(t *testing.T) {
 	store := gorilla.New(klatchtest.Open(t).Sessions(), oldKey)
 	r, w := request(t, save(t, store)), httptest.NewRecorder()

@@ -14,7 +14,7 @@
 // changes a value replaces the whole session, as with other stores, except for the keys in the setting
 // session.independent. But a commit never undoes an action's change, or restores what a concurrent request has removed,
 // or set to nil or false. Such a commit is dropped, or fails with [session.ErrConflict]; see
-// docs/how-to/session-adapters.md.
+// docs/frameworks/go-adapters.md#scs-and-gorillasessions.
 //
 // The store identifies a request by its context, so always pass the request's context, as LoadAndSave does. A commit
 // with any other context overwrites the whole session unchecked.

@@ -16,7 +16,7 @@ import (
 	"klatch/store/couchbase/internal/direct"
 )
 
-// This file checks at startup what docs/how-to/couchbase.md requires of the bucket and the user.
+// This file checks at startup what docs/operations/couchbase.md requires of the bucket and the user.
 
 var errEphemeral = fmt.Errorf("%w: the bucket is ephemeral, so a restart would lose all sessions: "+
 	"create a bucket of the type couchbase", ErrMisconfigured)

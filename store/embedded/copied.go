@@ -52,7 +52,7 @@ func checkCopyMarker(dir string, secrets []secret.Secret) error {
 func copyError(dir, original string) error {
 	return fmt.Errorf("%w: %s is a copy of the data of %s, which was still running, so it stays out of that cluster. "+
 		"To run the copies as a separate cluster, give them a new cluster secret "+
-		"(docs/how-to/backup.md#a-restore-drill). To replace the original instead, stop it for good, and delete %s",
+		"(docs/operations/backup.md#a-restore-drill). To replace the original instead, stop it for good, and delete %s",
 		store.ErrInvalid, dir, original, filepath.Join(dir, copiedName))
 }
 
@@ -172,7 +172,7 @@ func (s *nodeStore) checkCommandDir(ctx context.Context) error {
 	for _, other := range s.Network.States(ctx, remote.Addresses(s.KnownPeers(), hasID(id))) {
 		if other.Member == id && isUnlocked(data) { // a node may have started here in the meantime
 			return fmt.Errorf("%w: %s is a copy of the data of %s at %s, so this command would use the live store of "+
-				"that node. To use the copy, follow docs/how-to/backup.md#a-restore-drill. To use the live store, "+
+				"that node. To use the copy, follow docs/operations/backup.md#a-restore-drill. To use the live store, "+
 				"name a directory that has only the files %s and %s",
 				store.ErrInvalid, s.dir, other.Node, other.Address, secret.FileName, remote.MembersFile)
 		}

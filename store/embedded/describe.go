@@ -67,7 +67,7 @@ func (s *nodeStore) adviseWithoutData(text string) string {
 }
 
 // inKubernetes qualifies the advice to stop a node, which Kubernetes would restart at once.
-const inKubernetes = "in Kubernetes, follow docs/how-to/kubernetes.md#recovering-from-lost-volumes"
+const inKubernetes = "in Kubernetes, follow docs/operations/kubernetes.md#recovering-from-lost-volumes"
 
 // adviseEmpty returns recovery advice for a directory that was part of a cluster but has no data. klatch init rejects
 // such a directory.

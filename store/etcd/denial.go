@@ -53,6 +53,6 @@ func (w *sweeper) reportDenial(ctx context.Context) error {
 	w.store.opts.Problems.SetIf(fullness >= limit || (unknown != nil && stalled), health.CompactionDenied,
 		"etcd denies klatch the compaction of old revisions%s: it refuses all writes once they fill its quota. "+
 			"Run etcdctl user grant-role USER root, or start etcd with --auto-compaction-retention=10m and "+
-			"the quota in docs/how-to/etcd.md#compaction", usage)
+			"the quota in docs/operations/stores.md#compaction-in-etcd", usage)
 	return nil
 }

@@ -11,7 +11,8 @@ import (
 	"klatch/store"
 )
 
-// BenchmarkGet measures the CPU time of a read, in the client and the server together. See docs/design/scaling.md.
+// BenchmarkGet measures the CPU time of a read, in the client and the server together. See
+// docs/operations/capacity.md#large-clusters.
 func BenchmarkGet(b *testing.B) {
 	const records, callers = 256, 16
 	url, user := database(b)

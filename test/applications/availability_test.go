@@ -17,7 +17,7 @@ import (
 // faultDuration exceeds the clients' timeout, so that waiting for the fault to end saves no request.
 const faultDuration = 13 * time.Second
 
-// TestAvailability checks docs/reference/clients.md where users see it: through HAProxy, in applications with few
+// TestAvailability checks docs/contributing/clients.md where users see it: through HAProxy, in applications with few
 // workers. The fleets run in turn, since together they overload two CPUs.
 func TestAvailability(t *testing.T) {
 	t.Run("postgres", func(t *testing.T) {

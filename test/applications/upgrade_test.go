@@ -23,7 +23,7 @@ import (
 // newSetting differs between the nodes while the test adds or removes it.
 const newSetting = "--session.independent=default,lastSeen"
 
-// TestUpgrade follows docs/reference/compatibility.md under load. It upgrades the nodes from bin/klatch-older, adds a
+// TestUpgrade follows docs/operations/upgrade.md under load. It upgrades the nodes from bin/klatch-older, adds a
 // setting, and upgrades the applications from those in bin/older. Then it rolls back in reverse. No request may fail,
 // nobody may be logged out, no write may be lost, and no logout may be undone.
 func TestUpgrade(t *testing.T) {

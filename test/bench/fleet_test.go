@@ -29,7 +29,8 @@ const (
 )
 
 // BenchmarkFleet measures what many replicas of a Go application cost on PostgreSQL, at rest and under a light load
-// that is the same for every size. It prints the table in docs/design/scaling.md, and takes under five minutes.
+// that is the same for every size. It prints the figures for docs/operations/capacity.md#large-clusters, and takes
+// under five minutes.
 func BenchmarkFleet(b *testing.B) {
 	run := func(name string, f fleet) {
 		b.Run(fmt.Sprint(f.size, "-", name), func(b *testing.B) { measureFleet(b, f) })

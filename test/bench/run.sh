@@ -2,7 +2,7 @@
 # Implements make bench. Usage: run.sh NAME [GO TEST FLAG...]
 #
 # NAME is a Go benchmark without its prefix, optionally with a sub-benchmark, as in Speed/hits/1k. Two more names redraw
-# the charts of docs/design/scaling.md.
+# the charts of docs/operations/capacity.md#large-clusters.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 name=$1

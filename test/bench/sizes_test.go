@@ -17,7 +17,7 @@ import (
 var sessions = flag.Int("sessions", 10_000, "how many sessions Sizes and Millions create")
 
 // BenchmarkSizes measures the memory, disk space and startup time of nodes with 1 KiB sessions, for
-// docs/reference/sizing.md.
+// docs/operations/capacity.md.
 func BenchmarkSizes(b *testing.B) {
 	store := embedded
 	if *nodes == 1 {

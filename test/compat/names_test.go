@@ -44,7 +44,7 @@ func TestNamesOfReleasesRemain(t *testing.T) {
 		for line := range strings.Lines(read(t, dir, "names.txt")) {
 			checked++
 			if name := withoutParameterNames(strings.TrimSpace(line)); !current[name] {
-				t.Errorf("%s is gone, want it kept: see docs/reference/compatibility.md", name)
+				t.Errorf("%s is gone, want it kept: see docs/operations/upgrade.md", name)
 			}
 		}
 	})

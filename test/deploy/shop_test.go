@@ -29,7 +29,7 @@ var shops = map[string]shop{
 	"Django":  {variables: []string{"APP=examples/django"}, setPrice: "app /opt/venv/bin/python set_price.py"},
 }
 
-// testShop follows docs/getting-started/docker-compose.md in Chromium. Ann has a laptop on the sticky port, and a phone
+// testShop follows docs/operations/docker.md#quick-start in Chromium. Ann has a laptop on the sticky port, and a phone
 // on the other one. No page may fail, and each must show her login and her whole cart.
 func testShop(t *testing.T, p *project, s shop) {
 	p.setenv(s.variables...)

@@ -157,7 +157,7 @@ func testLostVolume(t *testing.T, p *project) {
 	p.checkLogsOmitSecrets()
 }
 
-// testBackupAndRestore uses stdout and stdin, as docs/how-to/docker.md and docs/how-to/kubernetes.md do.
+// testBackupAndRestore uses stdout and stdin, as docs/operations/docker.md and docs/operations/kubernetes.md do.
 func testBackupAndRestore(t *testing.T, p *project) {
 	// The extra nodes join first, so they would become voters if they were eligible.
 	p.up("--scale", "klatch-extra=2", "klatch1", "klatch-extra")

@@ -44,7 +44,7 @@ func TestOverloadOfCaches(t *testing.T) {
 		{"API/keys", 16, 5000, flooded.fillKeys},
 		{"API/names", 16, 20_000, flooded.useNames},
 		{"API/abandoned leases", 16, 10_000, func(f flooded, n int) error { return f.lease(n * floodBatch) }},
-		// sizing.md allows two connections per MiB. One in 64 requests gets the leases for which the others wait.
+		// A node allows two connections per MiB. One in 64 requests gets the leases for which the others wait.
 		{"API/waiters", 512, 10_000, func(f flooded, n int) error { return f.lease(n / 64 * floodBatch) }},
 
 		{"client/keys", 16, 2000, func(f flooded, n int) error {

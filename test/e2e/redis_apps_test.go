@@ -46,7 +46,7 @@ const (
 	// Only requests that are in flight when a node crashes may fail. Their responses can outlast the pause of writes,
 	// because libraries still touch the session or release its lock after an error.
 	lastFailedRequest  = time.Second     // after the kill
-	lastFailedResponse = 5 * time.Second // the read timeout that docs/reference/redis.md advises
+	lastFailedResponse = 5 * time.Second // the read timeout that docs/modules/redis.md advises
 )
 
 // This test is not parallel, because its applications need all the CPU time of a small machine.

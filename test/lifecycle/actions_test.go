@@ -147,8 +147,8 @@ func (s *site) backUpAndRestore() {
 	)
 }
 
-// moveToPostgres follows docs/how-to/store-migration.md. It is not in operations, because it runs as the final action
-// for a third of the cluster: seeds.
+// moveToPostgres follows docs/operations/backup.md#migrating-to-another-store. It is not in operations, because it runs
+// as the final action for a third of the cluster: seeds.
 var moveToPostgres = action{name: "move to PostgreSQL", run: func(s *site) {
 	all, db := shuffled(s, s.nodes()), startPostgres(s)
 	for _, m := range all {
@@ -166,7 +166,7 @@ var moveToPostgres = action{name: "move to PostgreSQL", run: func(s *site) {
 	})
 }}
 
-// rotateSecret follows docs/how-to/security.md, which says to retry a rejected step.
+// rotateSecret follows docs/operations/security.md, which says to retry a rejected step.
 func (s *site) rotateSecret() {
 	next, file := secret.New(), filepath.Join(s.dir, "new.secret")
 	s.write(file, next.Encode())
@@ -191,7 +191,7 @@ func (s *site) repeatCommand(m *machine, args ...string) {
 	})
 }
 
-// rotateStoreKey follows docs/how-to/security.md.
+// rotateStoreKey follows docs/operations/security.md.
 func (s *site) rotateStoreKey() {
 	text, err := os.ReadFile(s.keyFile)
 	s.check(err)

@@ -88,7 +88,7 @@ func (d *disk) freeze() (thaw func()) {
 	out, err := command.StdoutPipe()
 	s.check(err)
 	var paused []*process
-	if s.kind == onSQLite { // see "A hung SQLite disk" in docs/reference/guarantees.md
+	if s.kind == onSQLite { // see docs/reference/guarantees.md on a hung SQLite disk
 		paused = s.processes()
 	}
 	togglePause := func() {

@@ -90,7 +90,7 @@ func (s *site) copiesWithSameSecret() {
 	out, _ := d.run(0, "klatch store check --store cluster:/var/lib/klatch --store.key-file store.key")
 	s.wantIn("a command on the copy", out, "is a copy of the data of")
 
-	s.wantIn("the advice", refusal, "docs/how-to/backup.md#a-restore-drill")
+	s.wantIn("the advice", refusal, "docs/operations/backup.md#a-restore-drill")
 	d.followGuide()
 	for _, p := range d.running {
 		p.Kill()

@@ -250,7 +250,7 @@ func (s *site) restartFast(change func(*machine)) {
 	}
 }
 
-// replaceCrashed follows docs/how-to/high-availability.md for a machine that will never come back.
+// replaceCrashed follows docs/operations/production.md for a machine that will never come back.
 func (s *site) replaceCrashed() {
 	victim, others := s.victim()
 	s.kill(victim)

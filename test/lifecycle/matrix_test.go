@@ -96,7 +96,7 @@ var peerFaults = []peerFault{
 		inject: dropping(func(s *site, victim *machine, others []*machine) { s.isolate(victim, others[:1]) })},
 	{name: "UDP blocked", harmless: true, causes: []string{"udp-blocked"}, inject: filtering("meta l4proto udp")},
 	{name: "TCP blocked", causes: unreachable, effects: absent, inject: filtering("meta l4proto tcp")},
-	// A lossy leader fails writes on all nodes until it is replaced (docs/reference/stores.md).
+	// A lossy leader fails writes on all nodes until it is replaced (docs/operations/stores.md).
 	{name: "lossy", follower: true, effects: slices.Concat(absent, []string{"udp-blocked"}),
 		inject: filtering("numgen random mod 100 < 20")},
 	{name: "lost its store", stores: ^onCluster, causes: []string{"isolated", "store-degraded"}, effects: storeless,

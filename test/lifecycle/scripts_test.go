@@ -119,7 +119,8 @@ func (s *site) awaitServing(machines ...*machine) {
 	}
 }
 
-// bootstrapWithDefaults follows docs/how-to/embedded-store.md, in which the nodes choose their own addresses.
+// bootstrapWithDefaults follows docs/operations/stores.md#the-embedded-store, in which the nodes choose their own
+// addresses.
 func (s *site) bootstrapWithDefaults() {
 	a, b, c := s.newMachine(false), s.newMachine(false), s.newMachine(false)
 	s.wantIn("klatch init", s.klatch(a, "init", a.data()), "klatch serve --store cluster:"+a.data()+" --join ")

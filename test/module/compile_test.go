@@ -17,7 +17,7 @@ import (
 // engineGenerics matches the symbols of the generic types that are expensive to compile.
 var engineGenerics = regexp.MustCompile(`(internal/record|internal/tenant|otter/v2)\.(\(\*)?\w+\[`)
 
-// See docs/contributing/structure.md#keeping-klatch-cheap-to-import.
+// See docs/contributing/architecture.md#keeping-klatch-cheap-to-import.
 func TestUsersDoNotCompileTheEngine(t *testing.T) {
 	lines := listDeps(t, "-export", "-f", "{{if .Export}}packagefile {{.ImportPath}}={{.Export}}{{end}}", ".")
 	module := matches(t, "go.mod", `^module (\S+)`)[0]

@@ -26,7 +26,7 @@ func shell(t *testing.T, dir, script string, args ...string) string {
 func TestSuiteTableNamesRealPathsAndAllSuites(t *testing.T) {
 	quoted := regexp.MustCompile("`([^`]+)`")
 	var listed []string
-	rows := matches(t, "docs/contributing/ci.md", `^\| After a change in.*\n.*\n((?:\|.*\n)+)`)[0]
+	rows := matches(t, "docs/contributing/testing.md", `^\| After a change in.*\n.*\n((?:\|.*\n)+)`)[0]
 	for row := range strings.Lines(rows) {
 		cells := strings.Split(row, "|")
 		for _, path := range quoted.FindAllStringSubmatch(cells[1], -1) {

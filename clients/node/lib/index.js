@@ -2,8 +2,8 @@
 
 // The package has three parts:
 //
-// - client/ is the connection to the cluster, as specified in docs/reference/clients.md. It finds the nodes, and sends
-//   and retries calls. It imports nothing from the other parts or from Express. Start with client/client.js.
+// - client/ is the connection to the cluster, as specified in docs/contributing/clients.md. It finds the nodes, and
+//   sends and retries calls. It imports nothing from the other parts or from Express. Start with client/client.js.
 // - session/ is the store for express-session, which makes its calls through that client. Start with session/store.js.
 //   It passes each operation to the Visit of the calling request, which picks the call that StoredSession then makes.
 //   With store.middleware, an Exchange ties the Visit to the HTTP response.

@@ -1,6 +1,6 @@
 "use strict";
 
-// The rules of docs/reference/clients.md. For the key of these calls, the nodes sort as d, b, a, c.
+// The rules of docs/contributing/clients.md. For the key of these calls, the nodes sort as d, b, a, c.
 
 const assert = require("node:assert/strict");
 const dns = require("node:dns/promises");

@@ -1,6 +1,6 @@
 "use strict";
 
-// The rules for connections and WebSockets in docs/reference/clients.md.
+// The rules for connections and WebSockets in docs/contributing/clients.md.
 
 const assert = require("node:assert/strict");
 const { AsyncLocalStorage } = require("node:async_hooks");

@@ -1,4 +1,4 @@
-"""request.session.lock(), as in "Locking" of docs/reference/clients.md."""
+"""request.session.lock(), as in "Locking" of docs/contributing/clients.md."""
 
 import asyncio
 import copy

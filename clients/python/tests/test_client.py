@@ -1,4 +1,4 @@
-"""The rules of docs/reference/clients.md. For the key of these calls, the nodes sort as d, b, a, c."""
+"""The rules of docs/contributing/clients.md. For the key of these calls, the nodes sort as d, b, a, c."""
 
 import contextlib
 import os

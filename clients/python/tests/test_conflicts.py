@@ -1,4 +1,4 @@
-"""Overlapping requests, as in docs/reference/concurrent-requests.md."""
+"""Overlapping requests, as in docs/topics/concurrent-requests.md."""
 
 import contextlib
 import itertools

@@ -1,4 +1,4 @@
-"""The rules in "Connections" of docs/reference/clients.md. The tests decide when each dial ends."""
+"""The rules in "Connections" of docs/contributing/clients.md. The tests decide when each dial ends."""
 
 import contextlib
 import itertools

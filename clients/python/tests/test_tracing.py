@@ -1,4 +1,4 @@
-"""The rules of "Tracing" in docs/reference/clients.md. TestTraces in test/applications runs the real tracers."""
+"""The rules of "Tracing" in docs/contributing/clients.md. TestTraces in test/applications runs the real tracers."""
 
 import asyncio
 import subprocess

@@ -1,4 +1,4 @@
-# docs/how-to/kubernetes.md explains these values. values.schema.json rejects all others.
+# docs/operations/kubernetes.md explains these values. values.schema.json rejects all others.
 
 # The number of nodes. With the embedded store, three tolerate one failure, and five tolerate two.
 replicaCount: 3

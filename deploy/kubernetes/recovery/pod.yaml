@@ -1,4 +1,4 @@
-# Generated from deploy/helm/klatch by: make kubernetes. See docs/how-to/kubernetes.md.
+# Generated from deploy/helm/klatch by: make kubernetes. See docs/operations/kubernetes.md.
 ---
 # Rebuilds the embedded store from one volume. The pod changes nothing until someone attaches and types yes, so a
 # rollback or a repeated sync cannot start a recovery.

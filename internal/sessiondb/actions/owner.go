@@ -11,7 +11,7 @@ import (
 
 // Affinity says which node owns a session's turn.
 type Affinity struct {
-	// Key is the session's secret. Clients choose their node by it (docs/reference/clients.md), so a client's call
+	// Key is the session's secret. Clients choose their node by it (docs/contributing/clients.md), so a client's call
 	// usually arrives at the owner.
 	Key string
 	// Sticky, if set, names the node to which a load balancer sends all of the session's requests.

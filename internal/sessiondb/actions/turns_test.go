@@ -551,7 +551,7 @@ func TestOwnersFollowTheClients(t *testing.T) {
 		sticky  string
 		want    []string
 	}{
-		{servers, "", []string{"d", "b", "a", "c", "self"}}, // the example in docs/reference/clients.md
+		{servers, "", []string{"d", "b", "a", "c", "self"}}, // the example in docs/contributing/clients.md
 		{programs, "", []string{"b", "a", "self"}},
 		{programs, "a", []string{"a", "self"}},
 		{programs, "d", []string{"b", "a", "self"}},

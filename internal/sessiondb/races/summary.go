@@ -20,7 +20,7 @@ Its concurrent changes are then lost silently. Never do so for anything that dec
 or prices, for a CSRF token, or for the security context.
 
 Conflicts over a login, logout or expiry need no cure: the session had been replaced or had
-ended by the time the request saved. For details, see docs/how-to/races.md.`
+ended by the time the request saved. For details, see docs/topics/concurrent-requests.md#find-the-races.`
 
 // Race describes a cluster's recent conflicts over one attribute.
 type Race struct {

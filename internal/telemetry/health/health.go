@@ -23,7 +23,7 @@ type Kind struct {
 	NotReady bool
 }
 
-// The kinds of problems. docs/how-to/troubleshooting.md says what an operator should do about each.
+// The kinds of problems. docs/operations/troubleshooting.md says what an operator should do about each.
 var (
 	ClockOff        = Kind{"clock-off", true}         // this node's clock is skewed relative to the others
 	NameTaken       = Kind{"name-taken", true}        // another live node has the same name

@@ -73,7 +73,7 @@ func (goApplication) serve(m *member, b *browser, p page) (err error) {
 	return cmp.Or(err, refusal)
 }
 
-// apiApplication makes the calls of docs/reference/clients.md.
+// apiApplication makes the calls of docs/contributing/clients.md.
 type apiApplication struct {
 	readQuery string // Django's reads are passive
 	listener  string // Tomcat receives the sessions that have ended

@@ -1,4 +1,5 @@
-# Draws bin/scaling.md, which TestScaling writes, to docs/images/scaling.svg. docs/design/scaling.md explains the processor time.
+# Draws bin/scaling.md, which TestScaling writes, to docs/images/scaling.svg. docs/operations/capacity.md#large-clusters
+# explains the processor time.
 set terminal svg size 960,720 background "white" font "sans-serif,13"
 set output chart
 set multiplot layout 2,2

@@ -1,7 +1,7 @@
 //go:build e2e
 
-// Package kubernetes follows docs/how-to/kubernetes.md with real pods. make kubernetes-test runs it, by default on the
-// private cluster of cluster/run.sh. Each test creates a namespace, and changes nothing outside it.
+// Package kubernetes follows docs/operations/kubernetes.md with real pods. make kubernetes-test runs it, by default on
+// the private cluster of cluster/run.sh. Each test creates a namespace, and changes nothing outside it.
 package kubernetes
 
 import (

@@ -27,7 +27,7 @@ const (
 	replyTimeout   = 20 * time.Second // reply timeout
 )
 
-// onPurpose lists the intentional differences from Redis, with reasons. Keep it in sync with docs/reference/redis.md.
+// onPurpose lists the intentional differences from Redis, with reasons. Keep it in sync with docs/modules/redis.md.
 var onPurpose = []struct {
 	reason string
 	is     func(command []string, redis, klatch reply) bool

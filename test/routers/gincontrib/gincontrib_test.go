@@ -1,4 +1,4 @@
-// Package gincontrib tests the wrapper for gin-contrib/sessions that docs/how-to/session-adapters.md shows.
+// Package gincontrib tests the wrapper for gin-contrib/sessions that docs/frameworks/go-adapters.md shows.
 package gincontrib
 
 import (

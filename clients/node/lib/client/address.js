@@ -41,7 +41,7 @@ class Address {
 
   /**
    * Whether the address may get calls, which carry the token. A learned address may lead to some other service, so it
-   * must be verified first; see docs/reference/clients.md#trusting-a-learned-address.
+   * must be verified first; see docs/contributing/clients.md#trusting-a-learned-address.
    */
   get usable() {
     return !this.learned || this.#verified;

@@ -10,7 +10,9 @@ const FIRST_BACKOFF_MS = 50;
 const MAX_BACKOFF_MS = 1_000;
 const TIMER_ERROR_MS = 2; // how early a timer can fire, because it counts whole milliseconds
 
-/** One call of the API. It makes attempts until one succeeds, or the call must fail; see docs/reference/clients.md. */
+/**
+ * One call of the API. It makes attempts until one succeeds, or the call must fail; see docs/contributing/clients.md.
+ */
 class Call {
   retries = 0;
   timedOut = false;

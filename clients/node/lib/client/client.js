@@ -20,7 +20,7 @@ const MAX_WARNINGS = 10; // how many conflict warnings are logged in each WARNIN
 /** Names the method by which a session store lends its Client to the caches. */
 const lendClient = Symbol("lendClient");
 
-/** A client of the HTTP API, as specified in docs/reference/clients.md. */
+/** A client of the HTTP API, as specified in docs/contributing/clients.md. */
 class Client {
   onPartialOutage = () => {}; // called whenever a call fails because a server of the store is down
   #settings;
@@ -125,7 +125,7 @@ class Client {
 
   /**
    * If a write has timed out and none has succeeded meanwhile, the store is probably down. Further writes then get only
-   * one attempt each, so that requests do not pile up; see docs/reference/clients.md#failing-fast.
+   * one attempt each, so that requests do not pile up; see docs/contributing/clients.md#failing-fast.
    */
   #recordFailedWrite(call, began) {
     const now = performance.now();

@@ -14,7 +14,7 @@ const STALE_MS = 10_000;
 
 /**
  * The addresses of a cluster's nodes. Every two seconds, a round in the background resolves host names, probes each
- * address, and asks a node for the list of members; see docs/reference/clients.md#addresses.
+ * address, and asks a node for the list of members; see docs/contributing/clients.md#addresses.
  *
  * A target is a host to resolve, with a port. It comes from a URL in the option `nodes`, or from the list of members.
  */
@@ -282,7 +282,7 @@ function targetOfMember({ name, id, address, serverName, host }, source) {
 
 /**
  * Sorts addresses, the best first: by health, then those on this host, then by the rendezvous hash of `key`, and then
- * learned before configured ones. docs/reference/clients.md#choosing-an-address has the reasons.
+ * learned before configured ones. docs/contributing/clients.md#choosing-an-address has the reasons.
  */
 function sortAddresses(addresses, key) {
   if (addresses.length < 2) return addresses;

@@ -13,7 +13,7 @@ const MAX_BACKGROUND_BYTES = 1 << 20; // limits a probe's response, which may co
 const IDLE_MS = 30_000;
 const CLOSE_MS = 1_000; // for a WebSocket's closing handshake
 
-// A dial opens a connection, including its TLS handshake. docs/reference/clients.md#dials explains these limits.
+// A dial opens a connection, including its TLS handshake. docs/contributing/clients.md#dials explains these limits.
 const MAX_DIALS = 2;
 const LONG_DIAL_MS = 10_000;
 const SHORT_DIAL_MS = 3_000;
@@ -35,7 +35,7 @@ class UpgradeError extends Error {
 
 /**
  * The HTTP/1.1 connections to one address, which carry requests or become WebSockets. A stock agent keeps them and
- * resumes their TLS sessions. This class adds the rules in docs/reference/clients.md#dials.
+ * resumes their TLS sessions. This class adds the rules in docs/contributing/clients.md#dials.
  */
 class Connections {
   #target;

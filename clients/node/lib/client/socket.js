@@ -15,7 +15,7 @@ const NEWLINE = 0x0a;
 const NORMAL_CLOSURE = 1000;
 
 /**
- * An open WebSocket that carries many attempts at a time; see docs/reference/clients.md#websockets.
+ * An open WebSocket that carries many attempts at a time; see docs/contributing/clients.md#websockets.
  *
  * A node reads a socket in order. If the client kept writing to a node that is behind, each new call would wait in the
  * kernel's buffers behind calls that have timed out, and time out too. So the client limits the number of requests that

@@ -16,7 +16,7 @@ const WAIT_MS = 9_000; // a node ends the wait for a turn after eight seconds
 
 /**
  * A POST, PUT, PATCH or DELETE request, and its turn. The actions of a session take turns, so that two clicks do not
- * both add to the same old cart. The node decides who waits; see docs/reference/clients.md#turns.
+ * both add to the same old cart. The node decides who waits; see docs/contributing/clients.md#turns.
  *
  * A turn is advisory. If a call for it fails, the request goes on, and the node still validates its save.
  */

@@ -8,7 +8,7 @@ const { unlessEnded } = require("./response.js");
 
 const MAX_READS = 5;
 
-/** A locked block, which is one call of `store.withLock`. Its steps are in docs/reference/clients.md#locking. */
+/** A locked block, which is one call of `store.withLock`. Its steps are in docs/contributing/clients.md#locking. */
 class Block {
   #req;
   #res; // undefined on a socket

@@ -25,7 +25,7 @@ const MAX_IDLE_SECONDS = 100 * 365 * 86_400;
 
 /**
  * The attributes that a request has loaded, plus its own saved writes. The node compares them with the stored session
- * to see what other requests have changed. The fields are those of docs/reference/clients.md#saving.
+ * to see what other requests have changed. The fields are those of docs/contributing/clients.md#saving.
  */
 class Snapshot {
   constructor(version, saved, attributes) {

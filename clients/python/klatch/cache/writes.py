@@ -1,4 +1,4 @@
-"""Sends writes to the owners of their keys, as in "Writes" of docs/reference/clients.md."""
+"""Sends writes to the owners of their keys, as in "Writes" of docs/contributing/cache-protocol.md."""
 
 import secrets
 from collections.abc import Sequence

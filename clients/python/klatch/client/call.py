@@ -1,4 +1,4 @@
-"""Retrying a call on one node after another, as in "Attempts" of docs/reference/clients.md."""
+"""Retrying a call on one node after another, as in "Attempts" of docs/contributing/clients.md."""
 
 import json
 import math

@@ -1,4 +1,4 @@
-"""A client of the HTTP API, as specified in docs/reference/clients.md."""
+"""A client of the HTTP API, as specified in docs/contributing/clients.md."""
 
 import math
 import threading

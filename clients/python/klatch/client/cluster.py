@@ -351,7 +351,7 @@ class Cluster:
 
 
 def sort_addresses(addresses: list[Address], key: str) -> list[Address]:
-    """Sort addresses for a call, the best first, as in "Choosing an address" of docs/reference/clients.md."""
+    """Sort addresses for a call, the best first, as in "Choosing an address" of docs/contributing/clients.md."""
 
     def order(address: Address) -> tuple[object, ...]:
         score = hashlib.sha256(((address.id or address.endpoint) + key).encode()).digest()

@@ -1,4 +1,4 @@
-"""Lock paths, as in "Locking" of docs/reference/clients.md."""
+"""Lock paths, as in "Locking" of docs/contributing/clients.md."""
 
 import re
 from collections.abc import Iterable

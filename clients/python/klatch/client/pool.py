@@ -1,4 +1,4 @@
-"""The connections to one address, by the rules in "Connections" of docs/reference/clients.md."""
+"""The connections to one address, by the rules in "Connections" of docs/contributing/clients.md."""
 
 import _thread
 import bisect

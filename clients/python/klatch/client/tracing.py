@@ -1,4 +1,4 @@
-"""Passes the caller's trace on to the nodes, as in "Tracing" of docs/reference/clients.md."""
+"""Passes the caller's trace on to the nodes, as in "Tracing" of docs/contributing/clients.md."""
 
 import functools
 import sys

@@ -450,7 +450,7 @@ def _share_first_proof(other: SiteSession) -> None:
 
     That Klatch-Proof shows the nodes that the read comes from the request that created the session. Without it, they
     would count the read as a second visit of the guest, and even a crawler's session would get its full lifetime. See
-    "First visits" in docs/reference/clients.md.
+    "First visits" in docs/contributing/clients.md.
     """
     own = getattr(current_request.get(), "session", None)
     if isinstance(own, SessionStore) and own.remote.issued and not own.remote.user and own.remote.key == other.key:

@@ -1,4 +1,4 @@
-"""Follows a thread's database transaction, as in "Transactions" of docs/reference/clients.md.
+"""Follows a thread's database transaction, as in "Transactions" of docs/contributing/cache-protocol.md.
 
 Ann changes a row and deletes its key. Until she commits, Bob can still read the old row, and cache it again. So her
 delete is repeated when her transaction ends. And what she loads may come from rows that she never commits.

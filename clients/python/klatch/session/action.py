@@ -1,4 +1,4 @@
-"""A request's part in its session's turns, as in "Turns" of docs/reference/clients.md."""
+"""A request's part in its session's turns, as in "Turns" of docs/contributing/clients.md."""
 
 import secrets
 from collections.abc import Collection

@@ -1,8 +1,8 @@
 """The rules for a request's session in any framework: what it has read, how it saves and logs in, and locked blocks.
 
-They implement "Saving" and "Locking" of docs/reference/clients.md. As in Django, this package calls the random value in
-the cookie the session key. The guides for Flask and FastAPI call it the ID, and the API the secret. The "data" is the
-dictionary that the application sees, and "attributes" are its items in the form that the nodes store.
+They implement "Saving" and "Locking" of docs/contributing/clients.md. As in Django, this package calls the random value
+in the cookie the session key. The guides for Flask and FastAPI call it the ID, and the API the secret. The "data" is
+the dictionary that the application sees, and "attributes" are its items in the form that the nodes store.
 """
 
 import abc
@@ -346,7 +346,7 @@ class BaseSession(abc.ABC):
     def _obeying_outcome(self, ending: object = None) -> Iterator[None]:
         """Wrap a write, and suppress its error if the node says, in the field "outcome", that the request may go on.
 
-        See "Losing a race" in docs/reference/clients.md.
+        See "Losing a race" in docs/contributing/clients.md.
         """
         try:
             yield

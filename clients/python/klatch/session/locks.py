@@ -1,4 +1,4 @@
-"""The locks that one request holds, as in "Locking" of docs/reference/clients.md."""
+"""The locks that one request holds, as in "Locking" of docs/contributing/clients.md."""
 
 import contextlib
 import logging

@@ -1,4 +1,4 @@
-"""The steps of "Saving" in docs/reference/clients.md."""
+"""The steps of "Saving" in docs/contributing/clients.md."""
 
 import functools
 import json

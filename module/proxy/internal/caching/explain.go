@@ -28,7 +28,7 @@ const (
 // Explanation says whether a node would serve a GET from its cache, and why not.
 type Explanation struct {
 	Result string   `json:"result"`
-	Reason string   `json:"reason,omitzero"` // unless the result is cached; docs/how-to/http-cache.md lists them
+	Reason string   `json:"reason,omitzero"` // unless the result is cached; docs/modules/http-cache.md lists them
 	Rule   string   `json:"rule,omitzero"`   // the rule to blame, if the reason is "rule"
 	Rules  []string `json:"rules,omitzero"`  // all that apply
 	Status int      `json:"status,omitzero"` // of the cached or fetched response

@@ -1,5 +1,5 @@
 // Package rules parses and evaluates the rules with which an operator corrects how the proxy caches a site. It does no
-// I/O. The format is described in docs/reference/rules.md.
+// I/O. The format is described in docs/modules/http-cache.md#rules.
 //
 // [Parse] compiles a [List]. For each request, [List.Match] returns the [Effect] of all the rules that match it. The
 // proxy applies that in three steps: [Effect.Filter] before the cache lookup, [Effect.Forward] on the request to the

@@ -8,7 +8,7 @@ import (
 	"klatch/proto"
 )
 
-// A large collection is a counted B+tree; see docs/design/decisions.md#paged-collections. This file has its
+// A large collection is a counted B+tree; see docs/contributing/architecture.md#paged-collections. This file has its
 // algorithms. page.go has its records and how they are read, pagewrite.go commits them, and collector.go deletes them.
 
 const (

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Gives the private cluster, which can neither build nor pull images, stand-ins made of this machine's programs. They
-# have the names, users and commands of the images in docs/how-to/kubernetes.md.
+# have the names, users and commands of the images in docs/operations/kubernetes.md.
 #
 # Usage: images.sh DIRECTORY
 set -euo pipefail

@@ -16,7 +16,7 @@ not_tested() {
 
 namespaces=(--net --mount --ipc --uts --cgroup --pid --mount-proc --fork --kill-child)
 if [ -e /sys/fs/cgroup/cgroup.controllers ] || ! unshare "${namespaces[@]}" true 2>/dev/null; then
-	not_tested "the private cluster needs root on Linux with cgroup v1; docs/contributing/ci.md says how to use your own"
+	not_tested "the private cluster needs root on Linux with cgroup v1; docs/contributing/testing.md says how to use your own"
 fi
 PATH=$bin/kubernetes/bin:$bin/docker/usr/bin:$bin/docker/usr/sbin:$bin/docker/bin:$PATH
 for program in kube-apiserver kubelet kubectl helm etcd coredns containerd runc /usr/lib/cni/bridge \

@@ -2,7 +2,7 @@
 //
 // Every message goes to every node with a Redis listener, so a subscription is local state and takes effect at once.
 // Delivery is at most once, and ordered per publisher. A subscriber that may have missed a message is told so.
-// See docs/design/decisions.md#pubsub.
+// See docs/contributing/architecture.md#pubsub.
 package pubsub
 
 import (

@@ -82,7 +82,7 @@ final class Address {
 
     /**
      * Returns the best address for a call with the given {@linkplain Call#affinity key}, or null if there is none.
-     * docs/reference/clients.md explains the order, under "Choosing an address".
+     * docs/contributing/clients.md explains the order, under "Choosing an address".
      */
     static Address best(List<Address> addresses, String key) {
         Comparator<Address> order = Comparator.<Address, Readiness>comparing(address -> address.readiness)

@@ -7,7 +7,7 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.LongAdder;
 import java.util.stream.Collectors;
 
-/** Sends calls to a cluster, as docs/reference/clients.md specifies. It is thread-safe. */
+/** Sends calls to a cluster, as docs/contributing/clients.md specifies. It is thread-safe. */
 public class Client implements ClientHealth, AutoCloseable {
     /** Receives the client's log entries, from any thread. */
     public interface Log {

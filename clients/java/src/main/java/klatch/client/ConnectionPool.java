@@ -18,7 +18,7 @@ import java.util.function.Predicate;
 
 /**
  * The idle connections to one address, and the dials that open new ones. A TLS handshake costs a node far more than a
- * call, so the pool limits its dials, or retries would keep an overloaded node overloaded. docs/reference/clients.md
+ * call, so the pool limits its dials, or retries would keep an overloaded node overloaded. docs/contributing/clients.md
  * has the rules and their reasons, under "Connections". It is thread-safe.
  */
 final class ConnectionPool {

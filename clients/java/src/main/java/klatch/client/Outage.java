@@ -6,8 +6,8 @@ import java.util.function.LongSupplier;
 
 /**
  * Detects an outage in which calls should fail at once. Retries hide a restart, but in a longer outage they would
- * occupy the application's threads, until even pages without a session fail. docs/reference/clients.md has the rules,
- * under "Failing fast". It is thread-safe. Times are in nanoseconds.
+ * occupy the application's threads, until even pages without a session fail. docs/contributing/clients.md has the
+ * rules, under "Failing fast". It is thread-safe. Times are in nanoseconds.
  */
 final class Outage {
     /**

@@ -9,7 +9,7 @@ import java.util.Set;
 /**
  * What a web request has seen of its session, against which a node validates the request's save. A save first names
  * only the version. If that {@linkplain Reply#isOutdated is outdated}, it is repeated {@link #withContent}. The
- * protocol is in docs/reference/clients.md, under "Saving".
+ * protocol is in docs/contributing/clients.md, under "Saving".
  */
 public final class Snapshot {
     /**

@@ -10,7 +10,7 @@ import klatch.common.Revision;
 
 /**
  * Talks to the nodes about one session, for one request: it loads, locks, saves and ends the session, and judges the
- * replies. docs/reference/clients.md has the protocol, under "Saving", "Turns" and "Locking". The attributes and the
+ * replies. docs/contributing/clients.md has the protocol, under "Saving", "Turns" and "Locking". The attributes and the
  * framework's rules stay with the adapter. The methods block, and throw KlatchException if the request must fail.
  */
 public final class RemoteSession {

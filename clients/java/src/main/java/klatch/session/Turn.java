@@ -10,8 +10,8 @@ import klatch.common.Key;
 
 /**
  * One request's turn among the actions of its session, which are its POST, PUT, PATCH and DELETE requests. The node
- * decides who waits, and no method fails because of a turn. docs/reference/clients.md has the protocol, under "Turns".
- * This class is thread-safe.
+ * decides who waits, and no method fails because of a turn. docs/contributing/clients.md has the protocol, under
+ * "Turns". This class is thread-safe.
  */
 final class Turn {
     private static final Set<String> ACTIONS = Set.of("POST", "PUT", "PATCH", "DELETE");

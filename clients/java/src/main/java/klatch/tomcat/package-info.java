@@ -3,7 +3,7 @@
  *
  * <p>Applications use only that class, {@link klatch.tomcat.UserSessions} and {@link klatch.tomcat.UserSession}. The
  * other public types are for {@code klatch.spring}, and may change in any release. The behavior is described in
- * docs/reference/tomcat.md. Read "Requests on one server" there first.
+ * docs/frameworks/tomcat.md. Read "Requests on one server" there first.
  *
  * <p>As with Tomcat's standard manager, all requests for a session in one JVM share one session object and its values:
  *

@@ -49,7 +49,7 @@ import org.springframework.security.oauth2.jwt.NimbusJwtEncoder;
 import org.springframework.web.servlet.resource.CachingResourceResolver;
 import org.springframework.web.servlet.resource.ResourceResolverChain;
 
-/** Tries the libraries that docs/reference/spring-cache.md lists, on two servers of Redis and of klatch. */
+/** Tries the libraries that docs/frameworks/spring-boot.md#cache lists, on two servers of Redis and of klatch. */
 @Tag("slow")
 class LibrariesBesideRedisTest extends RedisFixture {
     private static final Map<Store, Pair> SERVERS = new EnumMap<>(Store.class);

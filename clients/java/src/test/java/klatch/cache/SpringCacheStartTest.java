@@ -91,7 +91,7 @@ class SpringCacheStartTest extends SpringCacheFixture {
         assertContains(failureOf(OwnManager.class), "No annotation uses klatch", "ConcurrentMapCacheManager=[prices]");
     }
 
-    /** Has the beans of docs/reference/spring-cache.md. */
+    /** Has the beans of docs/frameworks/spring-boot.md#cache. */
     @Import(Prices.class)
     static class SeveralManagers {
         @Bean

@@ -30,7 +30,7 @@ import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 
-/** Checks "Connections" in docs/reference/clients.md, through a TCP load balancer. The client probes only once. */
+/** Checks "Connections" in docs/contributing/clients.md, through a TCP load balancer. The client probes only once. */
 class ConnectionsTest extends FakeCluster {
     private static final int POOL = 8;
 

@@ -24,7 +24,7 @@ import java.util.stream.Stream;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 
-/** The rules of "Tracing" in docs/reference/clients.md. TestTraces in test/applications runs the real tracers. */
+/** The rules of "Tracing" in docs/contributing/clients.md. TestTraces in test/applications runs the real tracers. */
 public class TracingTest extends FakeCluster {
     private FakeNode node;
 

@@ -79,8 +79,8 @@ final class StoredSession {
     private volatile String user = "";
     private boolean hasListener;
     // The next three fields are the request's snapshot. "wire" has the attributes that the request has loaded, plus its
-    // own saved writes, in their stored form. "version" and "saved" are explained in docs/reference/clients.md, under
-    // "Saving".
+    // own saved writes, in their stored form. "version" and "saved" are explained in docs/contributing/clients.md,
+    // under "Saving".
     private Map<String, Object> wire = Map.of();
     private long version;
     private long saved;
@@ -436,7 +436,7 @@ final class StoredSession {
 
     /**
      * Takes the lock for a locked block, and brings the request's copy of the session up to date. It returns false if
-     * the request already has the lock, or has no stored session to lock. docs/reference/clients.md has the steps,
+     * the request already has the lock, or has no stored session to lock. docs/contributing/clients.md has the steps,
      * under "Locking".
      */
     boolean lock() {
