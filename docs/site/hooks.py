@@ -95,6 +95,8 @@ def on_post_build(config):
     pages_with_sections = {location.partition("#")[0] for location in titles if "#" in location}
     for entry in index["docs"]:
         entry["boost"] = 1
+        if entry["title"].endswith("?"):
+            entry["boost"] = 1.5  # such a section exists to answer a search
         if "#" in entry["location"]:
             entry["title"] += f" ({titles[entry['location'].partition('#')[0]]})"  # many guides have "Errors"
         elif entry["location"] in pages_with_sections:
