@@ -74,7 +74,7 @@ class TurnsCase(unittest.TestCase):
         self.attempts = []
         send = Address.send
 
-        def record(address, request, timeout, limit, waiting):
+        def record(address, request, timeout, limit, waiting, *more):
             attempt = mock.Mock(request=request, waiting=waiting, turn=request.headers.get("Klatch-Turn"))
             if request.headers.get("Klatch-Application") == self.application:
                 self.attempts.append(attempt)
@@ -83,7 +83,7 @@ class TurnsCase(unittest.TestCase):
                 self.before_wait()
             elif request.method == "GET" and request.headers.get("Klatch-Action"):
                 self.settle()  # an earlier request may still be returning its turn in the background
-            attempt.response = send(address, request, timeout, limit, waiting)
+            attempt.response = send(address, request, timeout, limit, waiting, *more)
             return attempt.response
 
         self.enterContext(mock.patch.object(Address, "send", record))

@@ -15,6 +15,7 @@ from starlette.responses import PlainTextResponse, Response
 from starlette.status import WS_1013_TRY_AGAIN_LATER
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from ..client import handover
 from ..client.errors import KlatchError
 from ..client.greenlets import run_cancelable
 from ..client.options import parse_paths
@@ -124,7 +125,8 @@ class SessionMiddleware:
         if scope["type"] not in ("http", "websocket"):
             await self.app(scope, receive, send)
             return
-        self._shared.config.get_client().start()
+        client = self._shared.config.get_client()
+        client.start()
         path = _route_path(scope)
         method = scope.get("method", "GET").upper()  # some servers and routers accept "post"
         is_exempt = self._exempt_paths.match(method, path)
@@ -147,7 +149,8 @@ class SessionMiddleware:
 
         try:
             if not is_exempt:
-                await _open(session, method, path)
+                with handover.reader_for(scope, client.checker):
+                    await _open(session, method, path)
                 scope["session"] = session.data
             if session.is_websocket and session.session_key:
                 await WatchedSocket(lambda: session.remote, receive, send_after_saving).serve(self.app, scope)

@@ -13,10 +13,12 @@ from ..client import Client
 from ..client.options import Options, parse_options, settings_of
 from ..client.process import clients_for
 from .application import Application
+from .arguments import key_maker, signature_of
+from .loads import Loaded, Read, enclosing
 from .memory import MemoryClient
 from .requests import Request
 from .scopes import Key, Name, Scopes, check_name, name_of
-from .table import Found, Loaded, Table
+from .table import Table
 
 K = TypeVar("K", bound=Key)
 V = TypeVar("V")
@@ -105,8 +107,9 @@ def connect(options: Options, in_memory: bool) -> Callable[[], Client]:
 class Cache:
     """One named cache, from Caches.create. Threads and tasks can share it.
 
-    A key or a tag is a str, an int, a UUID, None, or a tuple of those. A value is anything that can be pickled, also
-    None, and each caller gets its own object. The methods that begin with "a" are for asyncio, and need klatch[asgi].
+    A key or a tag is a str, an int, a UUID, a date, an Enum, None, or a tuple of those. A value is anything that can be
+    pickled, also None, and each caller gets its own object. The methods that begin with "a" are for asyncio, and need
+    klatch[asgi].
     """
 
     def __init__(self, caches: BaseCaches, name: str, ttl: float, tags: Tags | None, max_bytes: int) -> None:
@@ -137,28 +140,31 @@ class Cache:
             return [self._loaded(key, load(key))]
 
         name = name_of(key)
-        return self._table().read(Request.of_caller(), [name], load_one)[name].value
+        table = self._table()
+        request = Request.of_caller()
+        found = table.hit_without_call(request, name)
+        return found.value if found else Read(table, request, load_one).run([name])[name]
 
     def get_many(self, keys: Iterable[K], load: Callable[[list[K]], Mapping[K, V]]) -> dict[K, V | None]:
         """Like get, for many keys. load gets the missing keys, and returns a dict. A key that it omits has None."""
         names = _names_of(keys)
-        found = self._read_many(names, load)
-        return {key: found[name].value for key, name in names.items()}
+        values = self._read_many(names, load)
+        return {key: values[name] for key, name in names.items()}
 
     def invalidate(self, *keys: Key) -> None:
         """Remove values on all servers. Call it after the change of the data has been committed.
 
         If it raises KlatchError, this process uses none of the old values, and retries in the background.
         """
-        self._table().invalidate([self._scopes.of_key(name_of(key)) for key in keys])
+        self._invalidate([self._scopes.of_key(name_of(key)) for key in keys])
 
     def invalidate_tag(self, *tags: Key) -> None:
         """Like invalidate, for all values that have one of the tags."""
-        self._table().invalidate(self._scopes.of_tags(tags))
+        self._invalidate(self._scopes.of_tags(tags))
 
     def invalidate_all(self) -> None:
         """Like invalidate, for all values of this cache."""
-        self._table().invalidate([self._scopes.all])
+        self._invalidate([self._scopes.all])
 
     async def aget(self, key: K, load: Callable[[K], Awaitable[V]]) -> V:
         if found := self._table().hit_without_call(Request.of_caller(), name_of(key)):  # spares a hit the greenlet
@@ -173,9 +179,10 @@ class Cache:
         request = Request.of_caller()
         check = request.covering_check(table.application)
         found = table.hits(request, names.values(), check) if check else {}
+        values = {name: hit.value for name, hit in found.items()}
         if missing := {key: name for key, name in names.items() if name not in found}:
-            found |= await _on_loop(self._read_many, missing, _awaiting(load))
-        return {key: found[name].value for key, name in names.items()}
+            values |= await _on_loop(self._read_many, missing, _awaiting(load))
+        return {key: values[name] for key, name in names.items()}
 
     async def ainvalidate(self, *keys: Key) -> None:
         await _on_loop(self.invalidate, *keys)
@@ -208,23 +215,18 @@ class Cache:
         if self._decorated not in (None, function):  # names would not do: two closures or lambdas can have the same
             raise ValueError(f"the cache {self._name} already has the results of {self._decorated!r}; create another")
         self._decorated = function
-        signature = inspect.signature(function)
-
-        def key_of(args: tuple[Any, ...], kwargs: dict[str, Any]) -> Key:
-            if key:
-                return key(*args, **kwargs)
-            bound = signature.bind(*args, **kwargs)
-            bound.apply_defaults()
-            arguments = tuple(bound.arguments.values())
-            return arguments[0] if len(arguments) == 1 else arguments
+        signature = signature_of(function)
+        key_of = key_maker(signature, key)
 
         def wrapper(*args: Any, **kwargs: Any) -> Any:
-            return self.get(key_of(args, kwargs), lambda _: function(*args, **kwargs))
+            return self.get(key_of(*args, **kwargs), lambda _: function(*args, **kwargs))
 
         async def async_wrapper(*args: Any, **kwargs: Any) -> Any:
-            return await self.aget(key_of(args, kwargs), lambda _: function(*args, **kwargs))
+            return await self.aget(key_of(*args, **kwargs), lambda _: function(*args, **kwargs))
 
-        return functools.wraps(function)(async_wrapper if inspect.iscoroutinefunction(function) else wrapper)
+        decorated = functools.wraps(function)(async_wrapper if inspect.iscoroutinefunction(function) else wrapper)
+        decorated.__signature__ = signature
+        return decorated
 
     def _table(self) -> Table:
         """Return this process's entries."""
@@ -235,7 +237,10 @@ class Cache:
             )
         return self._tables[application]
 
-    def _read_many(self, names: Mapping[Key, Name], load: Callable[[Any], Any]) -> dict[Name, Found]:
+    def _invalidate(self, scopes: Sequence[str]) -> None:
+        self._table().invalidate(Request.of_caller(), scopes)
+
+    def _read_many(self, names: Mapping[Key, Name], load: Callable[[Any], Any]) -> dict[Name, Any]:
         key_of = {name: key for key, name in names.items()}
 
         def load_many(missing: list[Name]) -> list[Loaded]:
@@ -245,10 +250,19 @@ class Cache:
             values = {name_of(key): value for key, value in result.items()}
             return [self._loaded(key_of[name], values.get(name)) for name in missing]
 
-        return self._table().read(Request.of_caller(), key_of, load_many)
+        return Read(self._table(), Request.of_caller(), load_many).run(key_of)
 
     def _loaded(self, key: Key, value: Any) -> Loaded:
+        if _sets_cookie(value):
+            raise TypeError("cannot cache a response that sets a cookie, because other visitors would get that cookie")
         return Loaded(value, self._scopes.of_tags(self._tags(value, key)) if self._tags else (), self._ttl)
+
+
+def _sets_cookie(value: Any) -> bool:
+    """Report whether a value is a response of Starlette, Flask or Django, and has a cookie."""
+    if not hasattr(type(value), "set_cookie"):
+        return False
+    return "Set-Cookie" in getattr(value, "headers", ()) or bool(getattr(value, "cookies", None))
 
 
 def _names_of(keys: Iterable[K]) -> dict[K, Name]:
@@ -271,4 +285,13 @@ def _on_loop(function: Callable[..., V], *args: Any) -> Awaitable[V]:
 
 def _awaiting(load: Callable[[Any], Awaitable[V]]) -> Callable[[Any], V]:
     """Return the form of an async load function that code under _on_loop can call."""
-    return functools.partial(_greenlets().await_in_task, load)
+
+    async def in_task(loads: Any, argument: Any) -> V:
+        outer = enclosing.get()
+        enclosing.set(loads)
+        try:
+            return await load(argument)
+        finally:
+            enclosing.set(outer)
+
+    return lambda argument: _greenlets().await_in_task(functools.partial(in_task, enclosing.get()), argument)

@@ -1,9 +1,11 @@
 """What the caches of one application share in one process."""
 
+import math
 import threading
 from typing import Any
 
 from ..client import Client
+from ..client.handover import HEADER, Carried
 from .checks import Checks
 from .invalidations import Invalidations
 from .owners import Owners
@@ -22,22 +24,36 @@ class Application:
         # It guards the state of all the application's caches.
         self.lock = threading.RLock()
         self.checks = Checks(self.send, self.lock)
-        self.owners = Owners(self.send, self.lock)
-        self.invalidations = Invalidations(self.send, self.lock, self.checks.expire)
+        self.owners = Owners(self.send, self.checks)
+        self.invalidations = Invalidations(self.send, self.lock, self.checks)
 
     @property
     def is_failing(self) -> bool:
         """Whether a write would probably wait in vain. Checks and retries in the background find the outage's end."""
         return self.checks.failing or self.invalidations.failing
 
-    def send(self, operation: str, body: dict[str, Any], optional: bool = False) -> dict[str, Any]:
-        """Make a call, and return the response's JSON object. An optional put gives up as soon as a get would."""
+    def send(
+        self,
+        operation: str,
+        body: dict[str, Any],
+        carried: Carried | None = None,
+        optional: bool = True,
+        limit: float = math.inf,
+    ) -> dict[str, Any]:
+        """Make a call, and return the response's JSON object. optional and limit are those of Client.call."""
         if operation != "invalidate":  # its scopes say it all
-            body = body | {"application": self._name}
+            body["application"] = self._name
         route = f"POST /v1/application-caches/{operation}"
-        is_write = operation in ("invalidate", "put")
-        options = {"slack": SETTLE_TIME, "optional": optional} if is_write else {"optional": True}
-        return self._client.call(route, self._name, {}, body, write=False, **options).fields()
+        headers = {HEADER: carried.position} if carried else {}
+        slack = SETTLE_TIME if operation in ("invalidate", "put") else 0
+        options = {"write": False, "optional": optional, "slack": slack, "limit": limit}
+        response = self._client.call(route, self._name, headers, body, **options)
+        if carried:
+            carried.complete(response)
+        if operation == "check":
+            # A header has room for one position. Of a client's applications, the last to need a check gets it.
+            self._client.checker = self.checks
+        return response.fields()
 
     def is_blocked(self, entry: Entry) -> bool:
         """Report whether an invalidation of an entry has failed, so that even its owner may have an old value."""

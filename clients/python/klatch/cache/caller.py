@@ -2,20 +2,22 @@
 
 import math
 import time
+from collections import OrderedDict
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import NamedTuple
-
-from cachetools import LRUCache
+from typing import NamedTuple, TypeVar
 
 from ..client.cluster import logger
 from .checks import Check
-from .owners import MAX_TAGS, Fields
+from .owners import FAILED, MAX_TAGS, Fields
 from .purges import Entry
 from .requests import AFTERMATH, Request
 from .scopes import Name
 from .table import MAX_TTL, Found, Table
 from .values import Data
 from .writes import Write, send
+
+K = TypeVar("K")
+V = TypeVar("V")
 
 MAX_REMEMBERED = 10_000  # misses, and as many written scopes
 
@@ -30,7 +32,7 @@ class Value(NamedTuple):
 
 class Miss(NamedTuple):
     request: Request
-    item: Fields  # the owner's response, which may be "private" or "failed"
+    item: Fields  # the owner's response, which may be "private" or FAILED, or a hit that does not decode
     expires: float = math.inf
     after: int = 0  # only deletes after the first check with a higher serial number drop its set
 
@@ -45,50 +47,40 @@ class Caller:
     def __init__(self, table: Table, in_request: bool) -> None:
         self.table = table
         self.in_request = in_request
-        # For each page or fragment that Django has missed, whether its owner has responded. See django/pages.py.
+        # For each page or fragment that Django has missed, whether it may be filled. See django/pages.py.
         self.pages: dict[str, bool] = {}
-        self._misses: LRUCache[Name, Miss] = LRUCache(MAX_REMEMBERED)
-        # For each scope that the caller has invalidated or written, the serial number of the last check before that.
-        self._written: LRUCache[str, int] = LRUCache(MAX_REMEMBERED)
-
-    def hit(self, request: Request, name: Name) -> Found | None:
-        """Return a key's value if look_up would find it without a call."""
-        found = self.table.hit_without_call(request, name)
-        if found and self._misses:
-            self.take_miss(name)
-        return found
+        self._misses: OrderedDict[Name, Miss] = OrderedDict()
+        # For each scope that the caller has invalidated or written, a tick from after that.
+        self._written: OrderedDict[str, int] = OrderedDict()
 
     def look_up(self, request: Request, names: Collection[Name]) -> dict[Name, Found]:
         """Return the values that this process or the owners have. Take no lease, and wait for no load."""
-        check = request.check(self.table.application)
-        found = self.table.hits(request, names, check)
-        missing: dict[Name, Fields] = {name: {"failed": True} for name in names if name not in found}
-        if missing and check.purges:
-            shared, missing = self.table.peek(list(missing))
-            found |= shared
+        found, missing = self.table.peek(request, names)
         with self.table.application.lock:
-            for name in found:
+            for name in found if self._misses else ():
                 self._misses.pop(name, None)
-            for name, item in missing.items():
-                self.add_miss(request, name, item)
+            if missing:
+                self.add_misses(request, missing)
         return found
 
-    def add_miss(self, request: Request, name: Name, item: Fields) -> None:
+    def add_misses(self, request: Request, items: Mapping[Name, Fields]) -> None:
         # A worker's thread runs one job after another, and yesterday's miss has nothing to do with today's set.
         expires = math.inf if self.in_request else time.monotonic() + AFTERMATH
         # The previous holder of a lock may have deleted the key, and that must not drop the new holder's set.
         checks = request.checks(self.table.application)
         after = checks[-1].serial - 1 if checks and request.has_locked else 0
         with self.table.application.lock:
-            self._misses[name] = Miss(request, item, expires, after)
+            _remember(self._misses, {name: Miss(request, item, expires, after) for name, item in items.items()})
 
-    def has_failed(self, name: Name) -> bool:
-        """Report whether an outage has caused the caller's miss of a key."""
+    def is_private(self, name: Name) -> bool:
+        """Report whether the caller's miss of a key was private, as in an outage. No fill may follow it."""
         with self.table.application.lock:
-            return name in self._misses and bool(self._misses[name].item.get("failed"))
+            return name in self._misses and bool(self._misses[name].item.get("private"))
 
     def take_miss(self, name: Name) -> Miss | None:
         """Return and forget the caller's miss of a key, unless the caller has hit or written the key since."""
+        if not self._misses:
+            return None
         with self.table.application.lock:
             miss: Miss | None = self._misses.pop(name, None)
         return miss if miss and time.monotonic() < miss.expires else None
@@ -103,10 +95,10 @@ class Caller:
         for name, value in values.items():
             miss = misses.get(name)
             item = self.table.item_of(name, *value)
-            if miss and miss.item.get("failed") and self.in_request:
+            if miss and miss.item is FAILED and self.in_request:
                 self.table.retry([item["key"]])  # an outage has caused the miss, so the page must not wait for a call
                 continue
-            since = self.since(miss.request, name, value.tags, miss.after) if miss else None
+            since = self._since(miss, name, value.tags) if miss else None
             is_too_large = "digest" in item and value.ttl > 0
             if is_too_large and miss:
                 logger.warning("klatch: %s", refusal_of(name, value))
@@ -118,7 +110,9 @@ class Caller:
             if value.ttl <= 0 or is_too_large or is_undated:
                 op, item, since = "delete", {"key": item["key"]}, None
             group = (op, bool(miss), since.serial if since else 0)
-            writes.setdefault(group, Write(op, {}, since, quiet=bool(miss))).items[name] = item
+            if group not in writes:
+                writes[group] = Write(op, {}, since, quiet=bool(miss))
+            writes[group].items[name] = item
         stored = self._send_all(request, list(writes.values()))
         if refusals:
             raise ValueError(refusals[0])
@@ -129,29 +123,31 @@ class Caller:
         try:
             return send(self.table, request, write)
         finally:
-            self._note_written(item["key"] for item in write.items.values())
+            self._note_written(request, (item["key"] for item in write.items.values()))
 
-    def invalidate(self, scopes: Sequence[str]) -> None:
+    def invalidate(self, request: Request, scopes: Sequence[str]) -> None:
         try:
-            self.table.invalidate(scopes)
+            self.table.invalidate(request, scopes)
         finally:
-            self._note_written(scopes)
+            self._note_written(request, scopes)
 
-    def entry_of(self, name: Name, value: Value, check: Check) -> Entry:
-        """Return the entry for a value that is as new as a check."""
+    def entry_of(self, name: Name, value: Value, check: Check, miss: Miss | None) -> Entry:
+        """Return the entry for a value that was loaded after a miss, and is as new as a check."""
         scopes = self.table.scopes_of(name) + value.tags
-        return Entry(value.data, scopes, check.purges, check.epoch, time.monotonic() + min(value.ttl, MAX_TTL))
+        expires = time.monotonic() + min(value.ttl, MAX_TTL)
+        overrides = bool(miss and miss.item.get("status") == "hit")
+        return Entry(value.data, scopes, check.purges, check.epoch, expires, overrides)
 
-    def since(self, request: Request, name: Name, tags: tuple[str, ...], after: int = 0) -> Check:
-        """Return the check after which somebody's delete drops a load or a set of a key.
+    def written_at(self, name: Name, tags: tuple[str, ...]) -> int:
+        """Return when the caller last wrote a key, a tag or the cache. Its own deletes must not drop its loads."""
+        with self.table.application.lock:
+            if not self._written:
+                return 0
+            return max(self._written.get(scope, 0) for scope in self.table.scopes_of(name) + tags)
 
-        That is the request's first with a serial number above after. But the caller's own deletes must not count.
-        """
-        application = self.table.application
-        with application.lock:
-            if self._written:
-                after = max(after, *(self._written.get(scope, 0) for scope in self.table.scopes_of(name) + tags))
-        return request.first_check_after(application, after)
+    def _since(self, miss: Miss, name: Name, tags: tuple[str, ...]) -> Check:
+        """Return the check after which somebody's delete drops a set that follows a miss."""
+        return miss.request.first_check_after(self.table.application, max(miss.after, self.written_at(name, tags)))
 
     def _send_all(self, request: Request, writes: Sequence[Write]) -> list[Name]:
         """Run sets and deletes, and return the stored keys. If one fails, retry the rest as invalidations too."""
@@ -165,10 +161,18 @@ class Caller:
             stored += [name for name, result in results if result["status"] == "stored"]
         return stored
 
-    def _note_written(self, scopes: Iterable[str]) -> None:
+    def _note_written(self, request: Request, scopes: Iterable[str]) -> None:
         application = self.table.application
         with application.lock:
-            self._written.update(dict.fromkeys(scopes, application.checks.serial))
+            _remember(self._written, dict.fromkeys(scopes, request.barrier(application.checks)))
+
+
+def _remember(memory: OrderedDict[K, V], items: Mapping[K, V]) -> None:
+    for key, value in items.items():
+        memory[key] = value
+        memory.move_to_end(key)
+    while len(memory) > MAX_REMEMBERED:
+        memory.popitem(last=False)
 
 
 def refusal_of(name: Name, value: Value) -> str:

@@ -27,7 +27,8 @@ class Flight:
         self.since = since  # the first check of the request that has started the flight
         self.entry: Entry | None = None  # set when the flight has succeeded
         self.is_private = False  # whether the process must not keep the result, nor share the owner's hit
-        self.has_owner = False  # whether a get has succeeded; if not, a fill would only wait in vain again
+        self.overrides = False  # whether the owner has a value, which does not decode
+        self.may_fill = False  # whether the owner has asked for the load; if not, a write may overtake it unnoticed
         self.failure: tuple[Exception, TracebackType | None] | None = None  # set when the load has failed
         self._term = min(2 * previous._term, MAX_TERM) if previous and previous.time_left() <= 0 else FIRST_TERM
         self._began = time.monotonic()
@@ -42,7 +43,7 @@ class Flight:
 
         That is so if the flight uses no data from before that request began.
         """
-        return self.since.serial >= check.serial
+        return self.since.includes(check)
 
     def join(self, since: Check) -> Future[None]:
         """Return a future that is done at the next wake. since is the waiting request's first check."""

@@ -3,11 +3,13 @@
 import atexit
 import itertools
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Mapping, Sequence
 
 from ..client.cluster import logger
 from ..client.errors import KlatchError
-from .owners import Send
+from ..client.handover import Carried
+from .checks import Checks, Send
+from .lane import Lane, result_of
 from .waiting import run_in_background, sleep
 
 MAX_SCOPES = 1_024  # in one call
@@ -16,24 +18,29 @@ RETRY_INTERVAL = 1.0
 
 
 class Invalidations:
-    """The invalidations of all caches of an application. on_change is called whenever one has ended."""
+    """The invalidations of all caches of an application."""
 
-    def __init__(self, send: Send, lock: threading.RLock, on_change: Callable[[], None]) -> None:
+    def __init__(self, send: Send, lock: threading.RLock, checks: Checks) -> None:
         self.failing = False  # whether an invalidation or a write has failed, and no invalidation has succeeded since
         self._send = send
         self._lock = lock
-        self._on_change = on_change
-        self._failed: dict[str, object] = {}  # for each scope, an object that identifies its last failure
+        self._checks = checks
+        self._lane = Lane(self._invalidate, MAX_SCOPES)
+        # For each scope, a list with the scope of its cache. Each failure has a new list.
+        self._failed: dict[str, list[str]] = {}
         self._retrying = False
 
     def have_failed(self, scopes: Sequence[str]) -> bool:
         """Report whether the invalidation of one of the scopes has failed, and no retry has succeeded yet."""
         return bool(self._failed) and any(scope in self._failed for scope in scopes)
 
-    def invalidate(self, scopes: Sequence[str], whole_cache: str) -> None:
-        """Invalidate scopes of the cache whose own scope is whole_cache. Raise KlatchError if that fails."""
+    def invalidate(self, scopes: Sequence[str], whole_cache: str) -> Carried | None:
+        """Invalidate scopes of the cache whose own scope is whole_cache. Raise KlatchError if that fails.
+
+        Return a check from after the invalidation, if its call has carried one.
+        """
         try:
-            self._call(scopes)
+            return self._call(dict.fromkeys(scopes, whole_cache))
         except BaseException:  # also a cancellation, since the data has changed all the same
             self.retry(scopes, whole_cache)
             raise
@@ -51,7 +58,7 @@ class Invalidations:
         with self._lock:
             if len(self._failed) + len(scopes) > MAX_FAILED:
                 scopes = [whole_cache]
-            self._failed |= dict.fromkeys(scopes, object())
+            self._failed |= dict.fromkeys(scopes, [whole_cache])
             if self._retrying:
                 return
             self._retrying = True
@@ -63,16 +70,24 @@ class Invalidations:
         text = "klatch: %d failed invalidations may be lost, so other servers may keep the old values"
         logger.warning(text, len(self._failed))
 
-    def _call(self, scopes: Sequence[str]) -> None:
+    def _call(self, caches: Mapping[str, str]) -> Carried | None:
+        """Invalidate scopes, each of which is given with the scope of its cache."""
         try:
-            for start in range(0, len(scopes), MAX_SCOPES):
-                self._send("invalidate", {"scopes": scopes[start : start + MAX_SCOPES]})
-                self.failing = False
-        except KlatchError as error:
-            self.note_failure(error)
+            checks = [result_of(batch) for _, batch in self._lane.run(None, caches)]
+        except BaseException as error:
+            self._checks.note_change(is_known=False)
+            if isinstance(error, KlatchError):
+                self.note_failure(error)
             raise
-        finally:
-            self._on_change()
+        return checks[0] if len(checks) == 1 else None
+
+    def _invalidate(self, _: None, caches: Mapping[str, str]) -> Carried | None:
+        carried = self._checks.to_carry()
+        self._send("invalidate", {"scopes": list(caches), "caches": list(set(caches.values()))}, carried, False)
+        self.failing = False
+        is_known = bool(self._checks.receive(carried))
+        self._checks.note_change(is_known)
+        return carried if is_known else None
 
     def _retry_all(self) -> None:
         while True:
@@ -83,7 +98,7 @@ class Invalidations:
                     atexit.unregister(self._warn_of_loss)
                     return
             try:
-                self._call(list(batch))
+                self._call({scope: cache for scope, [cache] in batch.items()})
             except KlatchError as error:  # the callers have had the first error, and the client logs an outage
                 if error.code == "forked":
                     return  # under gevent, a forked child inherits this loop, but the parent does the retries

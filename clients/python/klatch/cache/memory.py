@@ -6,8 +6,10 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from ..client import Client, Response, to_json
+from ..client import Client, Response
+from ..client.call import encode_body
 from ..client.cluster import Settings, logger
+from ..client.handover import HEADER
 from .owners import Fields
 from .scopes import Scopes
 from .values import INTEGERS
@@ -40,13 +42,21 @@ class MemoryClient(Client):
         self, route: str, key: str, headers: Mapping[str, str | None], body: Any = None, *_: Any, **__: Any
     ) -> Response:
         with self._mutex:
-            return Response(200, "", "", to_json(self._handle(route.rpartition("/")[2], body)).encode())
+            fields = self._handle(route.rpartition("/")[2], body)
+            check = ""
+            if position := headers.get(HEADER):
+                purged = self._purged_after(int(position.partition(" ")[0]))
+                check = " ".join([str(len(self._purges)), "memory", *(f"{s}={g}" for s, g in purged.items())])
+            return Response(200, "", "", encode_body(fields), check=check)
+
+    def _purged_after(self, epoch: int) -> dict[str, int]:
+        later = enumerate(self._purges[epoch:], epoch + 1)
+        return {scope: generation for generation, scopes in later for scope in scopes}
 
     def _handle(self, operation: str, body: Fields) -> Fields:
         match operation:
             case "check":
-                later = enumerate(self._purges[body.get("epoch", 0) :], body.get("epoch", 0) + 1)
-                purged = {scope: generation for generation, scopes in later for scope in scopes}
+                purged = self._purged_after(body.get("epoch", 0))
                 return {"source": "memory", "epoch": len(self._purges), "purged": purged, "reset": "source" not in body}
             case "get":
                 return {"items": [self._get(key) for key in body["keys"]]}

@@ -5,6 +5,7 @@ import time
 from collections import OrderedDict
 from typing import Any
 
+from ..client.connection import is_printable_ascii
 from .values import Data
 
 MAX_GENERATIONS = 32_768
@@ -19,6 +20,7 @@ class Entry:
     purges: "Purges | None"  # the only Purges that can judge epoch; None for a value that the process must not keep
     epoch: int  # at which the value was valid
     expires: float  # in time.monotonic()
+    overrides: bool = False  # whether it was loaded because the owner's value does not decode in this process
 
     def time_left(self) -> float:
         return self.expires - time.monotonic()
@@ -33,13 +35,27 @@ class Purges:
     """
 
     def __init__(self) -> None:
-        self.source = ""  # names the node that the epoch comes from
         self.epoch = 0
+        # The position is replaced as a whole, so that a call can read it without a lock.
+        self.fields: dict[str, Any] = {}  # for the body of a call
+        self.position = ""  # for the header of a carried check; empty if no call may carry one
         self._floor = 0  # generations up to this epoch are unknown or forgotten
         self._generations: OrderedDict[str, int] = OrderedDict()  # by scope, roughly the oldest first
         self._unstored: frozenset[str] = frozenset()  # the scopes whose invalidation has failed, and has no generation
 
-    def apply(self, response: dict[str, Any]) -> None:
+    def apply(self, response: dict[str, Any], unstored: frozenset[str] | None = None) -> None:
+        """Apply the response to a check. A carried check has no unstored."""
+        if unstored is not None:
+            self._unstored = unstored
+        if response["epoch"] >= self.epoch:  # or else another response has overtaken it, and has said more
+            self._record(response)
+            # The position comes last. If a signal handler raises an exception, the next check repeats the purges.
+            self.epoch = response["epoch"]
+            self.fields = {"source": response["source"], "epoch": self.epoch}
+        source = self.fields["source"]
+        self.position = f"{self.epoch} {source}" if not self._unstored and is_printable_ascii(source) else ""
+
+    def _record(self, response: dict[str, Any]) -> None:
         if response.get("reset") or response.get("everything"):
             self._floor = response["epoch"]
             self._generations.clear()
@@ -48,10 +64,6 @@ class Purges:
             self._generations.move_to_end(scope)
         while len(self._generations) > MAX_GENERATIONS:
             self._floor = max(self._floor, self._generations.popitem(last=False)[1])
-        self._unstored = frozenset(response.get("unstored", ()))
-        # The position comes last. If a signal handler raises an exception above, the next check repeats the purges.
-        self.epoch = response["epoch"]
-        self.source = response["source"]
 
     def is_unstored(self, entry: Entry) -> bool:
         return not self._unstored.isdisjoint(entry.scopes)
@@ -70,3 +82,13 @@ class Purges:
                 return False
             entry.epoch = self.epoch
         return True
+
+
+def parse_carried(reply: str) -> dict[str, Any] | None:
+    """Return the header of a carried check in the form of a check's response, or None if it is missing or malformed."""
+    try:
+        epoch, source, *purged = reply.split(" ")
+        generations = {scope: int(generation) for scope, generation in (pair.split("=") for pair in purged)}
+        return {"epoch": int(epoch), "source": source, "purged": generations}
+    except ValueError:
+        return None

@@ -8,6 +8,7 @@ from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
 
 from cachetools import LRUCache
 
+from ..client.handover import SCOPE_KEY, Reader, tick
 from ..client.handover import current_reader as current
 from .application import Application
 from .checks import Check
@@ -17,33 +18,48 @@ from .scopes import Name
 AFTERMATH = 60.0  # seconds for which a request's first check counts in the work that outlives the request
 
 
-class Request:
-    """One web request, or one call outside a request."""
+class Request(Reader):
+    """One web request or job, or one call outside those.
 
-    def __init__(self) -> None:
-        self.ended = False
-        self.has_locked = False
+    Such a call waits for its fill, because nothing else would before its process ends.
+    """
+
+    def __init__(self, is_call: bool = False) -> None:
+        super().__init__()
+        self.is_call = is_call
         # For each Table, what the request has loaded, but is too old for other requests. See Table.keep_for.
         self.unkept: dict[Hashable, LRUCache[Name, tuple[Entry, int, Check]]] = {}
+        self.callers: dict[Hashable, Any] = {}  # for each Table, the Caller, if the framework needs one
         self._checks: dict[Application, list[Check]] = {}
-        self._covering: dict[Application, Check] = {}  # the latest check, unless check_again has been called since
-        self._began: dict[Application, int] = {}  # the latest check's serial number at the first read since then
+        self._began = 0  # the tick of the first read that has needed a call of "check"
 
     @staticmethod
     def of_caller() -> "Request":
-        request = current.get() or Request()
-        if not request.ended:
+        request = current.get()
+        if isinstance(request, Request) and not request.ended:
             return request
-        # A task or thread has inherited the request's context, and outlived it. Each of its calls needs a new check.
-        # But it may still hold what the request has read, so the first check counts for a while longer.
-        call = Request()
-        call.ended = True
-        for application, checks in list(request._checks.items()):
-            call._checks[application] = [check for check in checks[:1] if time.monotonic() - check.sent_at < AFTERMATH]
-        return call
+        return Request.within(request, is_call=True)
+
+    @staticmethod
+    def within(outer: Reader | None, is_call: bool) -> "Request":
+        """Return a request for work that another one has started, and whose context it has inherited.
+
+        That work needs a new check. But it may hold what the other has read, so the first check counts for a while.
+        """
+        request = Request(is_call)
+        if isinstance(outer, Request):
+            for application, checks in list(outer._checks.items()):
+                recent = [check for check in checks[:1] if time.monotonic() - check.sent_at < AFTERMATH]
+                request._checks[application] = recent
+                request.check_again(application.checks)
+        return request
+
+    def applications(self) -> list[Application]:
+        """Return those whose caches the request has read."""
+        return list(self._checks)
 
     def checks(self, application: Application) -> list[Check]:
-        """Return the request's checks so far, the oldest first.
+        """Return the checks that the request has used so far, the oldest first.
 
         The request may hold values that it has read at any time since the first one, and may use them in a load. So
         what it loads counts as no newer than that check.
@@ -51,45 +67,47 @@ class Request:
         return self._checks.setdefault(application, [])
 
     def covering_check(self, application: Application) -> Check | None:
-        """Return the request's latest check, if the request may go on using it."""
-        check = self._covering.get(application)
-        return check if check and not self.ended and application.checks.covers(check) else None
+        """Return a check that covers the request, if that takes no call."""
+        if self.ended:
+            return None
+        own = self._checks.get(application)
+        checks = application.checks
+        barrier = self.barrier(checks)
+        latest = own[-1] if own and own[-1].serial > barrier else None
+        if latest and checks.covers(latest):
+            return latest
+        carried = self.carried.pop(checks, None)
+        for check in (carried and checks.receive(*carried), latest):
+            if check and check.serial > barrier and (check := checks.renew(check)):
+                return self.adopt(application, check)
+        return None
 
     def check(self, application: Application) -> Check:
         """Return a check that covers the request, and make one if necessary."""
         if check := self.covering_check(application):
             return check
-        covering = self._covering  # another thread of the request may call check_again during the check
-        began = self._began.setdefault(application, application.checks.serial)
-        check = covering[application] = application.checks.next(began)
+        self._began = self._began or tick()
+        began = max(self._began, self.barrier(application.checks))
+        return self.adopt(application, application.checks.next(began))
+
+    def adopt(self, application: Application, check: Check) -> Check:
+        """Record that the request uses a check from now on, and return it."""
         self.checks(application).append(check)
         return check
 
-    def note_lock(self) -> None:
-        """Record that the request has got its session's lock or turn, or has added a key, which may be a lock."""
-        self.has_locked = True
-        self.check_again()
-
-    def check_again(self) -> None:
-        """Make the request's next read wait for a check that is sent after this call."""
-        self._began = {}
-        self._covering = {}
-
-    def first_check_after(self, application: Application, serial: int) -> Check:
-        """Return the request's first check with a higher serial number, and make one if it has none."""
+    def known_check_after(self, application: Application, serial: int) -> Check | None:
+        """Return the request's first check with a higher serial number, if that takes no call."""
+        self.covering_check(application)
         checks = self.checks(application)
         index = bisect.bisect(checks, serial, key=lambda check: check.serial)
-        if index < len(checks):
-            return checks[index]
-        self.check_again()
+        return checks[index] if index < len(checks) else None
+
+    def first_check_after(self, application: Application, serial: int) -> Check:
+        """Like known_check_after, but make a check if the request has none."""
+        if check := self.known_check_after(application, serial):
+            return check
+        self.check_again(application.checks)
         return self.check(application)
-
-    def __enter__(self) -> None:
-        self._token = current.set(self)
-
-    def __exit__(self, *_: object) -> None:
-        self.ended = True
-        current.reset(self._token)
 
 
 class WSGIMiddleware:
@@ -118,5 +136,9 @@ class ASGIMiddleware:
         if scope["type"] != "http":
             await self.app(scope, receive, send)
             return
-        with Request():
+        request = Request()
+        if early := scope.get(SCOPE_KEY):
+            request.has_locked = early.has_locked
+            request.carried = early.carried
+        with request:
             await self.app(scope, receive, send)

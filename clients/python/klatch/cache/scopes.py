@@ -4,18 +4,22 @@ A scope is a hash that stands for what an invalidation can name: a whole cache, 
 """
 
 import base64
+import functools
 import hashlib
 import hmac
 import json
 import unicodedata
 from collections.abc import Callable, Hashable, Iterable
+from datetime import date, datetime
+from enum import Enum
 from uuid import UUID
 
 MAX_NAME_BYTES = 128
 SCOPE_LENGTH = 22
 SIGNATURE_BYTES = 32
+RECENT_KEYS = 2048  # whose hashes are kept, because a read or a write needs them several times
 
-Key = str | int | UUID | None | tuple["Key", ...]
+Key = str | int | UUID | date | Enum | None | tuple["Key", ...]
 Name = Hashable  # the normal form of a Key; see name_of
 
 
@@ -24,15 +28,20 @@ def name_of(key: Key) -> Name:
 
     Raise TypeError for other objects, whose str() may change, or be the same for two of them.
     """
-    if isinstance(key, str) or key is None:
+    if type(key) is str or key is None:
         return key
-    if isinstance(key, int | UUID):
+    if isinstance(key, Enum):  # a row has its value
+        return name_of(key.value)
+    if isinstance(key, str):
+        return key
+    if isinstance(key, int | UUID | date) and not isinstance(key, datetime):
         return str(key)
     if isinstance(key, tuple):
         return tuple(map(name_of, key))
     raise TypeError(
-        f"a key or tag must be a str, an int, a UUID, None or a tuple of those, not {type(key).__name__}. "
-        "To leave out an argument of a decorated function, use @cached(key=...)."
+        f"a key or tag must be a str, an int, a UUID, a date, an Enum, None or a tuple of those, "
+        f"not {type(key).__name__}. Convert it to text. In a decorated function, @cached(key=...) can do that, or can "
+        "leave out an argument that does not affect the result."
     )
 
 
@@ -50,9 +59,10 @@ class Scopes:
         self._prefix = f"{application}\0{cache}\0".encode()
         self._get_secret = get_secret
         self.all = _scope(self._hash(b"", ""))
+        self._identify = functools.lru_cache(RECENT_KEYS)(self._hash_and_scope)
 
     def of_key(self, name: Name) -> str:
-        return _scope(self._hash(b"k", name))
+        return self._identify(name)[1]
 
     def of_tags(self, tags: Iterable[Key] | None) -> tuple[str, ...]:
         if isinstance(tags, str):
@@ -69,17 +79,27 @@ class Scopes:
         return data if hmac.compare_digest(signed[:SIGNATURE_BYTES], self._signature(name, data)) else None
 
     def _signature(self, name: Name, data: bytes) -> bytes:
-        return hmac.digest(self._signing_key(), self._hash(b"k", name) + data, "sha256")
+        # Unlike hmac.digest, this keeps the GIL for a small value, so a bulk call does not queue for it at each key.
+        signer = _signer_for(self._get_secret()).copy()
+        signer.update(self._identify(name)[0])
+        signer.update(data)
+        return signer.digest()
 
-    def _signing_key(self) -> bytes:
-        """Derive a key for caches alone, because the application also signs visitors' input with its secret."""
-        secret = self._get_secret()
-        return hashlib.sha256(b"klatch.cache\0" + (secret if isinstance(secret, bytes) else secret.encode())).digest()
+    def _hash_and_scope(self, name: Name) -> tuple[bytes, str]:
+        digest = self._hash(b"k", name)
+        return digest, _scope(digest)
 
     def _hash(self, kind: bytes, name: Name) -> bytes:
         # No text in UTF-8 has the byte 0xff, so a tuple cannot share its value with a string.
         text = name.encode(errors="surrogatepass") if isinstance(name, str) else b"\xff" + json.dumps(name).encode()
         return hashlib.sha256(self._prefix + kind + text).digest()
+
+
+@functools.lru_cache(16)
+def _signer_for(secret: str | bytes) -> hmac.HMAC:
+    """Derive a key for caches alone, because the application also signs visitors' input with its secret."""
+    key = hashlib.sha256(b"klatch.cache\0" + (secret if isinstance(secret, bytes) else secret.encode())).digest()
+    return hmac.new(key, digestmod="sha256")
 
 
 def _scope(digest: bytes) -> str:

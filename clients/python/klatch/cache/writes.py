@@ -1,17 +1,14 @@
 """Sends writes to the owners of their keys, as in "Writes" of docs/contributing/cache-protocol.md."""
 
-import secrets
-from collections.abc import Sequence
 from typing import NamedTuple
 
 from ..client.errors import KlatchError
 from .checks import Check
-from .owners import Fields, batches_of
+from .lane import result_of
+from .owners import Fields, Group
 from .requests import Request
 from .scopes import Name
 from .table import Table
-
-MAX_ROUNDS = 5
 
 # After one of these has failed, the key's old value must not stay. But a failed add must not release another's lock.
 REPLACING = frozenset(["set", "put", "delete", "deleteLoaded"])
@@ -29,47 +26,26 @@ class Write(NamedTuple):
 def send(table: Table, request: Request, write: Write) -> list[Fields]:
     """Run a write, and return each item's result. If that fails, raise KlatchError, or return [] if it is quiet."""
     application = table.application
-    results: list[Fields] = []
+    items = {item["key"]: item for item in write.items.values()}
+    results: dict[str, Fields] = {}
+    carried = None
     try:
         if not write.quiet or not application.is_failing:
-            for batch in batches_of(write.items.values()):
-                results += _send_batch(table, request, write, batch)
+            calls = application.owners.put(Group.of(table.name, write.since, op=write.op), items, write.quiet)
+            for keys, batch in sorted(calls, key=lambda call: bool(call[1].error)):
+                written = result_of(batch)
+                results |= {key: written.items[key] for key in keys}
+                carried = written.carried if len(calls) == 1 else None
     except BaseException as error:  # also a cancellation, since the data has changed all the same
-        application.checks.expire()
+        application.checks.note_change(is_known=False)
         if isinstance(error, KlatchError) and write.op in REPLACING:
             application.invalidations.note_failure(error)
         if not write.quiet or not isinstance(error, KlatchError):
             raise
     finally:
         table.drop(request, write.items)
-        if len(results) < len(write.items) and write.op in REPLACING:
-            table.retry([item["key"] for item in write.items.values()][len(results) :])
-    return results if len(results) == len(write.items) else []
-
-
-def _send_batch(table: Table, request: Request, write: Write, batch: Sequence[Fields]) -> list[Fields]:
-    """Send the items that fit into one call, and repeat those that the owner finds stale."""
-    application = table.application
-    fields: Fields = {"op": write.op, "id": secrets.token_hex(16)}
-    if write.since:
-        fields["afterMiss"] = True
-    results: dict[str, Fields] = {}
-    remaining = batch
-    for round_ in range(MAX_ROUNDS):
-        if round_ or not application.checks.purges:
-            application.checks.catch_up()
-        header, _ = table.header(write.since)
-        if write.since and "since" not in header:
-            raise KlatchError("unavailable", "the store has changed since the cache's miss", 503)
-        response = application.send("put", header | fields | {"items": remaining}, write.quiet)
-        if len(response.get("items", ())) != len(remaining) or not all("status" in item for item in response["items"]):
-            raise KlatchError("unexpected-response", "the node cannot write to caches; upgrade the nodes first", 500)
-        # Another thread's check may already have reported this write, but this request's own check has not.
-        own = request.checks(application)
-        if response.get("epoch", 0) > (own[-1].epoch if own else header["epoch"]):
-            application.checks.expire()
-        results |= {item["key"]: result for item, result in zip(remaining, response["items"], strict=True)}
-        remaining = [item for item in remaining if results[item["key"]]["status"] == "stale"]
-        if not remaining:
-            return [results[item["key"]] for item in batch]
-    raise KlatchError("unavailable", "other nodes keep invalidating the key, so its owner has refused the write", 503)
+        if items:
+            request.check_again(application.checks, carried)
+        if len(results) < len(items) and write.op in REPLACING:
+            table.retry([key for key in items if key not in results])
+    return [results[key] for key in items] if len(results) == len(items) else []

@@ -139,8 +139,13 @@ class Address:
             "cause": cause,
         }
 
-    def send(self, request: Request, timeout: float, limit: float, waiting: bool) -> Response:
-        """Make one attempt. Raise OSError if the address has failed, so that another address might succeed."""
+    def send(
+        self, request: Request, timeout: float, limit: float, waiting: bool, may_be_slow: bool = False
+    ) -> Response:
+        """Make one attempt. Raise OSError if the address has failed, so that another address might succeed.
+
+        With may_be_slow, a timeout does not make the address suspect.
+        """
         kind = Kind.LOCK_WAIT if waiting else Kind.ORDINARY
         request = Request(
             request.method, self.target.path + request.path, self._headers | request.headers, request.body
@@ -148,7 +153,8 @@ class Address:
         try:
             response = self._send(request, kind, timeout, limit)
         except OSError as error:
-            self._fail(distrust=not isinstance(error, TimeoutError))
+            if not may_be_slow or not isinstance(error, TimeoutError):
+                self._fail(distrust=not isinstance(error, TimeoutError))
             raise
         if not self._is_healthy(response):
             self._fail(distrust=response.status in _REJECTIONS)

@@ -6,10 +6,10 @@ import contextlib
 import threading
 from collections.abc import Callable, Mapping
 
-from . import handover
 from .call import ATTEMPT_TIMEOUT, Operation
 from .cluster import Cluster
 from .connection import Request, Response, call_time
+from .handover import Checker, Errand
 from .tracing import trace_headers
 
 MAX_QUEUED = 1024  # beyond that, the oldest calls are dropped
@@ -26,12 +26,15 @@ class AdvisoryCalls:
         self._senders = 0
         self._changed = threading.Condition()
 
-    def wait(self, route: str, key: str, headers: Mapping[str, str | None], seconds: float) -> Response | None:
+    def wait(
+        self, route: str, key: str, headers: Mapping[str, str | None], seconds: float, checker: Checker | None
+    ) -> Response | None:
         """Make a call in the lane of lock waits, for which a node may take that many seconds.
 
         If a node fails, try the next one in the time that is left. Return None if none responds, or the lane is full.
         """
-        request = _request(route, {**headers, **trace_headers()})
+        errand = Errand.of(route, checker)
+        request = _request(route, {**headers, **trace_headers(), **(errand.headers if errand else {})})
         deadline = call_time() + seconds
         self._count()
         for address in self._cluster.candidates(key):
@@ -40,7 +43,8 @@ class AdvisoryCalls:
                 break
             with contextlib.suppress(OSError):
                 response = address.send(request, ATTEMPT_TIMEOUT + left, ATTEMPT_TIMEOUT + left, waiting=True)
-                handover.observe(route, response)
+                if errand:
+                    errand.end(response)
                 return response
         return None
 

@@ -1,5 +1,7 @@
 """Retrying a call on one node after another, as in "Attempts" of docs/contributing/clients.md."""
 
+import base64
+import itertools
 import json
 import math
 import random
@@ -31,6 +33,30 @@ _CHECK_ROUTE = "POST /v1/application-caches/check"
 _random = random.SystemRandom()  # the shared generator would disturb an application that has seeded it
 
 
+class Base64:
+    """A string in a body. It needs no escaping, for which the JSON encoder would take longer than the whole call."""
+
+    __slots__ = ("text",)
+
+    def __init__(self, data: bytes) -> None:
+        self.text = base64.b64encode(data)
+
+
+def encode_body(body: Any) -> bytes:
+    """Return a body's JSON. If the body has a Base64, none of its strings may have a NUL, which marks the place."""
+    texts = []
+
+    def mark(value: Base64) -> str:
+        texts.append(value.text)
+        return "\0"
+
+    encoded = json.dumps(body, separators=(",", ":"), allow_nan=False, default=mark).encode()
+    if not texts:
+        return encoded
+    first, *rest = encoded.split(b'"\\u0000"')
+    return b'"'.join([first, *itertools.chain.from_iterable(zip(texts, rest, strict=True))])
+
+
 class Operation(NamedTuple):
     """The arguments of Client.call."""
 
@@ -42,6 +68,7 @@ class Operation(NamedTuple):
     logout: bool
     optional: bool = False
     slack: float = 0
+    limit: float = math.inf
 
     @property
     def revokes(self) -> bool:
@@ -60,7 +87,7 @@ class Operation(NamedTuple):
                 path += f"{'&' if '?' in path else '?'}wait={duration}"
         if body is None:
             return Request(method, path, headers)
-        return Request(method, path, headers | {"Content-Type": "application/json"}, to_json(body).encode())
+        return Request(method, path, headers | {"Content-Type": "application/json"}, encode_body(body))
 
 
 class Call:
@@ -74,7 +101,7 @@ class Call:
         self._cluster = cluster
         self._operation = operation
         self._may_retry = may_retry
-        self._deadline = _now() + (min(timeout, OPTIONAL_TIMEOUT) if operation.optional else timeout)
+        self._deadline = _now() + min(timeout, OPTIONAL_TIMEOUT if operation.optional else timeout, operation.limit)
         self._backoff = FIRST_BACKOFF
         self._tried: set[Address] = set()
         self._cause = ""  # why the last attempt has failed; empty if it has only found the session locked
@@ -142,8 +169,10 @@ class Call:
             self.retries += 1
         self._tried.add(address)
         timeout = ATTEMPT_TIMEOUT + wait + self._operation.slack
+        # A get with a limit may time out because of its key's owner, so that must not send sessions to other nodes.
+        may_be_slow = self._operation.limit < math.inf and self._operation.route != _CHECK_ROUTE
         try:
-            response = address.send(self._operation.encode(wait), timeout, left, waiting)
+            response = address.send(self._operation.encode(wait), timeout, left, waiting, may_be_slow)
         except OSError as error:
             if self._partial:
                 raise self._partial from None

@@ -6,12 +6,12 @@ import time
 from collections.abc import Mapping
 from typing import Any
 
-from . import handover
 from .advisory import AdvisoryCalls
 from .call import Call, Operation
 from .cluster import Cluster, Settings, logger
 from .connection import Response
 from .errors import KlatchError
+from .handover import Checker, Errand
 from .renewals import Renewals
 from .tracing import trace_headers
 from .watcher import Watcher
@@ -30,6 +30,8 @@ _FAILURES = (401, 403, 421, 429, 503, 507)
 
 class Client:
     """A thread-safe client. It has no threads or connections until it is used."""
+
+    checker: Checker | None = None  # of the caches whose checks the sessions' calls carry
 
     def __init__(self, settings: Settings) -> None:
         self.cluster = Cluster(settings)
@@ -75,6 +77,7 @@ class Client:
         write: bool = True,
         optional: bool = False,
         slack: float = 0,
+        limit: float = math.inf,
     ) -> Response:
         """Send an idempotent request, such as "GET /v1/session", with retries. Raise KlatchError on failure.
 
@@ -83,6 +86,7 @@ class Client:
 
         The other arguments are for caches. With write=False, a POST does not count as a write of a session. An optional
         call has a fallback, so it tries each address at most once. slack adds seconds to each attempt's timeout.
+        limit is the most seconds that the whole call may take.
         """
         self.cluster.start()
         write = write and not route.startswith("GET ")
@@ -90,7 +94,9 @@ class Client:
         def may_retry() -> bool:
             return not write or logout or time.monotonic() >= self._writes_fail_until
 
-        operation = Operation(route, key, {**headers, **trace_headers()}, body, wait, logout, optional, slack)
+        errand = Errand.of(route, self.checker)
+        headers = {**headers, **trace_headers(), **(errand.headers if errand else {})}
+        operation = Operation(route, key, headers, body, wait, logout, optional, slack, limit)
         call = Call(self.cluster, operation, self._timeout, may_retry)
         try:
             response = call.run()
@@ -109,7 +115,8 @@ class Client:
                 self._counters["retries"] += call.retries
         self.cluster.call_succeeded()
         self._record_success(write)
-        handover.observe(route, response)
+        if errand:
+            errand.end(response)
         return response
 
     def log_conflict(self, warning: str) -> None:

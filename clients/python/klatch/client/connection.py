@@ -60,6 +60,7 @@ class Response(NamedTuple):
     body: bytes
     last_version: str = ""  # after a DELETE, the version that the session had when it ended
     turn: str = ""  # the header Klatch-Turn
+    check: str = ""  # the header Klatch-Cache-Check
 
     def fields(self) -> dict[str, Any]:
         """Return the body's JSON object, or an empty one for any other body, such as that of a load balancer."""
@@ -273,7 +274,8 @@ class _Reader:
             node = self._headers.get(b"klatch-node", b"").decode("latin-1")
             last_version = self._headers.get(b"klatch-last-version", b"").decode("latin-1")
             turn = self._headers.get(b"klatch-turn", b"").decode("latin-1")
-            self._response = Response(status, proof, node, b"".join(self._body), last_version, turn)
+            check = self._headers.get(b"klatch-cache-check", b"").decode("latin-1")
+            self._response = Response(status, proof, node, b"".join(self._body), last_version, turn, check)
             self.keep_alive = self._parser.should_keep_alive()
         self._headers.clear()
         self._body.clear()

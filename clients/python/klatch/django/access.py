@@ -6,10 +6,11 @@ from typing import Any
 
 from ..cache.caller import Caller, Miss, Value, refusal_of
 from ..cache.checks import Check
-from ..cache.owners import Fields
+from ..cache.loads import Loaded, Read
+from ..cache.owners import FAILED, Fields
 from ..cache.requests import Request
 from ..cache.scopes import Name
-from ..cache.table import MAX_TTL, Found, Loaded, decode
+from ..cache.table import MAX_TTL, Found, decode
 from ..cache.values import encode
 from ..cache.writes import Write
 from ..client.cluster import logger
@@ -35,7 +36,7 @@ class Access:
         found = {name: result for name in names if (result := self._withheld(journal, name))}
         for name, result in self._caller.look_up(self._request, [name for name in names if name not in found]).items():
             if journal.hides(result.entry):
-                self._caller.add_miss(self._request, name, {})
+                self._caller.add_misses(self._request, {name: {}})
             else:
                 found[name] = result
         return found
@@ -43,7 +44,7 @@ class Access:
     def note_miss(self, key: object, name: Name) -> None:
         """Remember that the request has missed a key, if that makes Django render a page or a fragment."""
         if self._caller.in_request and (page := page_of(key)):
-            self._caller.pages[page] = not self._caller.has_failed(name)
+            self._caller.pages[page] = not self._caller.is_private(name)
 
     def get_or_load(self, name: Name, load: Callable[[], Any], tags: tuple[str, ...], ttl: float) -> Any:
         if ttl > 0 and not self._transaction.has_changes and not self._is_withheld(name):
@@ -55,8 +56,7 @@ class Access:
                 return [Loaded(value, tags, ttl)]
 
             self._caller.take_miss(name)
-            since = self._caller.since(self._request, name, tags)
-            return self._table.read(self._request, [name], load_one, since)[name].value
+            return Read(self._table, self._request, load_one, self._caller.written_at(name, tags)).run([name])[name]
         if found := self.look_up([name]):
             return found[name].value
         began = self._request.checks(self._table.application)[-1]
@@ -69,7 +69,7 @@ class Access:
         if found := self.look_up([name]):
             return found[name].value
         miss = self._caller.take_miss(name)
-        if ttl <= 0 or (miss and miss.item.get("failed")):
+        if ttl <= 0 or (miss and miss.item is FAILED):
             return default
         value = Value(encode(default), tags, ttl)
         item = self._table.item_of(name, *value)
@@ -86,8 +86,8 @@ class Access:
             self.set_many({name: value})
             return
         miss = self._caller.take_miss(name)
-        has_owner = self._caller.pages[page] if is_header_list(key) else self._caller.pages.pop(page)
-        if not has_owner:
+        may_fill = self._caller.pages[page] if is_header_list(key) else self._caller.pages.pop(page)
+        if not may_fill:
             return
         known = self._table.entry_of(name) if is_header_list(key) and not miss else None
         if known and known.data != value.data:
@@ -140,7 +140,7 @@ class Access:
         if journal := self._transaction.journal(self._caller):
             journal.invalidate(scopes)
             self._transaction.has_changes = True
-        self._caller.invalidate(scopes)
+        self._caller.invalidate(self._request, scopes)
 
     def _update(self, op: str, name: Name, item: Fields, quiet: bool = False) -> Fields:
         """Run an add, an incr or a touch, and return its result."""
@@ -162,16 +162,16 @@ class Access:
     def _fill(self, name: Name, value: Value, miss: Miss | None, began: Check) -> None:
         """Share the result of a load that began after a check. A transaction's rows may never be committed, so wait."""
         checks = self._request.checks(self._table.application)
-        if value.ttl <= 0 or not checks[0].purges or (miss and miss.item.get("failed")):
+        if value.ttl <= 0 or not checks[0].purges or (miss and miss.item.get("private")):
             return
-        keep = bool(miss and not miss.item.get("private"))
+        keep = bool(miss)
         if journal := self._transaction.journal(self._caller):
-            journal.withheld[name] = Load(self._caller.entry_of(name, value, began), checks[0], keep)
+            journal.withheld[name] = Load(self._caller.entry_of(name, value, began, miss), checks[0], keep)
             return
-        entry = self._caller.entry_of(name, value, checks[0])
+        entry = self._caller.entry_of(name, value, checks[0], miss)
         if keep and not self._table.keep(name, entry):
             self._table.keep_for(self._request, checks[-1], name, entry)
-        self._table.fill(checks[0], {name: entry})
+        self._table.fill(checks[0], {name: entry}, self._request.is_call)
 
     def _is_withheld(self, name: Name) -> bool:
         journal = self._transaction.journals.get(self._table)

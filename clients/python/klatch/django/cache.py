@@ -19,6 +19,7 @@ from django.dispatch import receiver
 from ..cache import requests
 from ..cache.api import DEFAULT_MAX_BYTES, BaseCaches, Cache, connect
 from ..cache.caller import Caller, Value
+from ..cache.requests import Request
 from ..cache.scopes import Key, Name, name_of
 from ..cache.table import Found, Table
 from ..cache.values import INTEGERS, encode
@@ -166,17 +167,21 @@ class KlatchCache(BaseCache):
         return await sync_to_async(self.incr)(*args, **kwargs)
 
     def _hit(self, name: Name) -> Found | None:
-        """Serve the most common read: a hit in a request that has already checked, and whose transaction has no say.
+        """Serve the most common read: a hit in a request that has a check, and whose transaction has no say.
 
         Return None for any other read. An Access would have the same result, but takes longer than the unpickling.
         """
         request = _current_request()
-        caller = request.callers.get(self._cache._table()) if request else None
-        found = caller.hit(request, name) if caller else None
-        journals = transactions.current.journals
-        if found and journals and (journal := journals.get(caller.table)) and journal.overrides(name, found.entry):
+        if not request:
             return None
-        return found
+        table = self._cache._table()
+        found = table.hit_without_call(request, name)
+        if not found:
+            return None
+        if caller := request.callers.get(table):
+            caller.take_miss(name)
+        journal = transactions.current.journals.get(table)
+        return None if journal and journal.overrides(name, found.entry) else found
 
     def _access(self) -> Access:
         table = self._cache._table()
@@ -185,7 +190,7 @@ class KlatchCache(BaseCache):
             requests.current.set(request)  # so that a lock finds the request from another thread; see _begin_request
         callers = request.callers if request else _thread.callers
         caller = callers.get(table) or callers.setdefault(table, Caller(table, in_request=bool(request)))
-        return Access(caller, request or requests.Request())
+        return Access(caller, request or Request(is_call=True))
 
     def _name(self, key: Any, version: int | None) -> Name:
         return _of_site(str(self.make_and_validate_key(key, version)))
@@ -236,31 +241,25 @@ def _cache_at(location: str, options: dict[str, Any]) -> Cache:
     return caches._caches[name]
 
 
-class _Request(requests.Request):
-    def __init__(self) -> None:
-        super().__init__()
-        self.callers: dict[Table, Caller] = {}
-
-
 class _Thread(threading.local):
     def __init__(self) -> None:
         self.callers: dict[Table, Caller] = {}  # for the calls outside a request
-        self.asgi_request: _Request | None = None
+        self.asgi_request: Request | None = None
 
 
 _thread = _Thread()
 
 
-def _current_request() -> _Request | None:
+def _current_request() -> Request | None:
     for request in (requests.current.get(), _thread.asgi_request):
-        if isinstance(request, _Request) and not request.ended:
+        if isinstance(request, Request) and not request.ended:
             return request
     return None
 
 
 @receiver(request_started)
 def _begin_request(**kwargs: Any) -> None:
-    request = _Request()
+    request = Request()
     requests.current.set(request)
     # Under ASGI, Django 5.2 discards the context variables that a receiver sets. But each request has its own thread.
     # https://code.djangoproject.com/ticket/36714

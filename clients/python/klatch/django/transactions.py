@@ -8,6 +8,7 @@ exception. Django can neither order its hooks nor report a rollback, so this mod
 run_on_commit; see docs/contributing/private-details.md.
 """
 
+import dataclasses
 import itertools
 import threading
 import weakref
@@ -100,16 +101,16 @@ class Journal:
             table.retry(list(self._groups))
             raise
         if self._groups:
-            self.caller.invalidate(list(self._groups))
+            self.caller.invalidate(Request(), list(self._groups))
         fills: dict[int, tuple[Check, dict[Name, Entry]]] = {}
         for name, (entry, since, keep) in self.withheld.items():
             if not self.hides(entry):
-                dated = Entry(entry.data, entry.scopes, since.purges, since.epoch, entry.expires)
+                dated = dataclasses.replace(entry, purges=since.purges, epoch=since.epoch)
                 fills.setdefault(since.serial, (since, {}))[1][name] = dated
                 if keep:
                     table.keep(name, dated)
         for since, entries in fills.values():
-            table.fill(since, entries)
+            table.fill(since, entries, wait=not self.caller.in_request)
 
     def _delete_loaded(self, names: set[Name], quiet: bool) -> None:
         if names:

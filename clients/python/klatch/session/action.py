@@ -68,7 +68,7 @@ class Action:
             if self._has_ended or not may_wait:
                 return None
             headers = headers | {"Klatch-Action": self._name, "Klatch-Turn": "wait"}
-            response = client.advisory.wait(route, self._secret, headers, TURN_WAIT)
+            response = client.advisory.wait(route, self._secret, headers, TURN_WAIT, client.checker)
         if response:
             self.keep_ticket(response)
         return response if response and response.status == 200 else None

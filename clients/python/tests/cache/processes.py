@@ -1,12 +1,13 @@
 """Stand-ins for an application's processes, which all use one real node."""
 
+import contextlib
 import threading
 import time
 from collections import Counter
 from concurrent.futures import Future
 from unittest import mock
 
-from klatch.cache import Caches, KlatchError, checks
+from klatch.cache import Caches, KlatchError, checks, owners
 from klatch.client import Client
 from klatch.client.cluster import Settings
 from klatch.client.process import clients_for
@@ -21,14 +22,16 @@ class Tap(Client):
         self.url = url
         self.client = client
         self.calls = Counter()
+        self.sent = []  # the operation and the body of each call
         self.before = self.after = lambda operation: None
 
-    def call(self, route, *args, **options):
+    def call(self, route, key, headers, body=None, **options):
         operation = route.rpartition("/")[2]
         self.calls[operation] += 1
+        self.sent.append((operation, body))
         self.before(operation)
         client = self.client or clients_for(Settings((self.url,), "", None, 10, False)).get()
-        response = client.call(route, *args, **options)
+        response = client.call(route, key, headers, body, **options)
         self.after(operation)
         return response
 
@@ -79,8 +82,36 @@ def spawn(function, *args):
 
 
 def lasting_checks():
-    """Return a patch with which a check covers its whole request, however slow the machine is."""
-    return mock.patch.object(checks, "MIN_COVER_TIME", 600)
+    """Return a patch with which a check covers its whole request, and no read gives up, however slow the machine is."""
+    return mock.patch.multiple(checks, MIN_COVER_TIME=600, READ_TIMEOUT=30, REPORT_DELAY=600)
+
+
+def awaited_fills():
+    """Return a patch with which a load waits for its fill, so that a test can expect the value in another process."""
+    return mock.patch.object(owners, "MAX_BACKLOG", 0)
+
+
+@contextlib.contextmanager
+def holding(tap, operation, when="before"):
+    """Hold up a process's next call of an operation, before or after the node has served it, until the block ends."""
+    held = SlowLoad(None)
+    first = iter([held])
+    setattr(tap, when, lambda called: called == operation and next(first, give(None))())
+    try:
+        yield held
+    finally:
+        held.finish.set()
+
+
+def private_misses(tap):
+    """Return a patch with which the owners cannot tell a process whether a key has a value."""
+    call = tap.call
+
+    def rewrite(*args, **options):
+        response = call(*args, **options)
+        return response._replace(body=response.body.replace(b'"status":"load"', b'"status":"load","private":true'))
+
+    return mock.patch.object(tap, "call", rewrite)
 
 
 def never(*_):

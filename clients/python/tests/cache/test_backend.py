@@ -29,7 +29,7 @@ from klatch.django import KlatchCache, KlatchError, health
 from klatch.django.cache import _Caches
 
 from .. import NODE
-from .processes import SlowLoad, Tap, give, lasting_checks, never, spawn, until
+from .processes import SlowLoad, Tap, awaited_fills, give, lasting_checks, never, private_misses, spawn, until
 
 BACKEND = "klatch.django.KlatchCache"
 urlpatterns = []
@@ -67,6 +67,7 @@ class Processes:
 
     def setUp(self):
         self.enterContext(lasting_checks())
+        self.enterContext(awaited_fills())
         client = MemoryClient(Settings((NODE,), "", None, 10, False)) if self.in_memory else None
         self.taps = {alias: Tap(client=client) for alias in ("default", "other")}
         config = {}
@@ -219,7 +220,7 @@ class BackendTests(Processes, SimpleTestCase):
         self.assertEqual(self.b.get_many(["kept", "removed"]), {"kept": 1})
 
     def test_get_many_finds_more_than_fits_into_one_response(self):
-        values = dict.fromkeys(range(10), "x" * 50_000)
+        values = dict.fromkeys(range(10), "x" * 200_000)
         self.a.set_many(values)
         self.assertEqual(len(self.b.get_many(values)), 10)
 
@@ -328,6 +329,17 @@ class BackendTests(Processes, SimpleTestCase):
         self.tap.fail("check", "get", "fill", "put", "invalidate")
         self.assertEqual([render(ttl, 3) for ttl in (0, 60)], ["3", "3"])
         self.assertEqual(self.tap.calls.keys(), {"check", "get", "fill"})
+
+    def test_no_fill_follows_a_private_miss(self):
+        engine = Engine(libraries={"cache": "django.templatetags.cache"})
+        template = engine.from_string("{% load cache %}{% cache 60 price %}1{% endcache %}")
+        self.route(cache_page(60)(lambda _: HttpResponse(template.render(Context()))))
+        with private_misses(self.tap):
+            self.assertEqual(self.client.get("/").content, b"1")
+            with request(), transaction.atomic():
+                self.a.delete("another")
+                self.a.get_or_set("withheld", give("value"))
+        self.assertEqual(self.tap.calls, {"check": 1, "get": 3, "put": 2})
 
     def test_page_that_begins_to_vary_is_cached_for_each_variant(self):
         headers = {}

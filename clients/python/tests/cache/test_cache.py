@@ -1,8 +1,9 @@
 """The cache class. test/applications has the generated history on a cluster."""
 
 import asyncio
-import base64
 import contextvars
+import enum
+import inspect
 import json
 import os
 import pickle
@@ -11,7 +12,7 @@ import threading
 import time
 import traceback
 import warnings
-from datetime import date
+from datetime import date, datetime
 from http import HTTPStatus
 from pathlib import Path
 from typing import Annotated
@@ -20,7 +21,8 @@ from uuid import UUID
 
 import flask
 import httpx
-from fastapi import Depends, FastAPI
+from django.http import HttpResponse
+from fastapi import Depends, FastAPI, Response
 
 import klatch.flask
 from klatch.cache import ASGIMiddleware, Caches, KlatchError, checks, flight, owners
@@ -32,7 +34,7 @@ from klatch.client.cluster import Settings
 
 from .. import NODE, start_node
 from ..fake_nodes import Clock, FakeNode, ok, problem, respond
-from .processes import Process, SlowLoad, give, lasting_checks, never, spawn, until
+from .processes import Process, SlowLoad, give, lasting_checks, never, private_misses, spawn, until
 
 
 def each(value):
@@ -40,7 +42,8 @@ def each(value):
 
 
 def waiters_of(process, key):
-    return len(process.cache._table()._flights[key]._waiters)
+    flight = process.cache._table().flights.get(key)
+    return len(flight._waiters) if flight else 0
 
 
 class Renamed:
@@ -219,7 +222,7 @@ class CacheTests(Base):
 
     def test_get_many_loads_only_what_is_missing_in_any_number(self):
         a, b = self.two()
-        keys = list(range(350))
+        keys = list(range(1100))
         want = {key: None if key == 5 else "x" * 3000 + str(key) for key in keys}
         asked = []
 
@@ -234,7 +237,7 @@ class CacheTests(Base):
 
     def test_get_many_loads_nothing_that_did_not_fit_into_one_response(self):
         a, b = self.two()
-        values = a.cache.get_many(range(10), lambda keys: dict.fromkeys(keys, "x" * 50_000))
+        values = a.cache.get_many(range(10), lambda keys: dict.fromkeys(keys, "x" * 200_000))
         self.assertEqual(b.cache.get_many(values, never), values)
         self.assertGreater(b.calls["get"], 1)
 
@@ -350,6 +353,25 @@ class CacheTests(Base):
             self.assertEqual([a.cache.get("k", give(value)) for value in "ab"], ["a", "b"])
         self.assertEqual(a.calls["fill"], 0)
 
+    def test_load_after_a_private_miss_is_neither_kept_nor_sent(self):
+        a, _ = self.two()
+        with private_misses(a):
+            self.assertEqual(a.cache.get("k", give("value")), "value")
+            self.assertRaises(AssertionError, a.cache.get, "failing", never)
+        a.cache._table().application.owners.settle()
+        self.assertEqual((a.cache._table().entry_of("k"), a.calls["fill"]), (None, 0))
+
+    def test_load_is_neither_kept_nor_sent_if_a_later_check_of_its_request_has_failed(self):
+        a, _ = self.two()
+        request = Request()
+        with request:
+            a.cache.get("first", give(0))
+            request.note_lock()
+            a.fail("check")
+            a.cache.get("first", give(1))
+            a.cache.get("k", give("unchecked"))
+        self.assertEqual((a.cache._table().entry_of("k"), a.calls["fill"]), (None, 1))
+
     def test_decorator_takes_a_key_function_for_a_method(self):
         a, b = self.two()
         prices = iter(range(10))
@@ -368,6 +390,81 @@ class CacheTests(Base):
         self.assertEqual(Catalog().price(7), 2)
         self.assertRaisesRegex(TypeError, r"not Catalog.*cached\(key=", Catalog().without_key, 7)
         self.assertRaisesRegex(ValueError, "key must be a function", a.cache.cached, key="id")
+
+    def test_key_function_gets_the_defaults_by_name_or_by_position(self):
+        keys = [
+            lambda db, id, lang: (id, lang),
+            lambda lang, id, db: (id, lang),
+            lambda id, lang, **_: (id, lang),
+            lambda _, product, language: (product, language),
+            lambda *args, **_: args[1:],
+        ]
+        for number, key in enumerate(keys):
+            a, b = self.two(str(number))
+            product = a.cache.cached(lambda db, id, lang="en": f"{id} {lang}", key=key)
+            self.assertEqual([product(None, 1), product(lang="de", id=1, db=None)], ["1 en", "1 de"])
+            self.assertEqual(list(b.cache.get_many([(1, "en"), (1, "de")], never).values()), ["1 en", "1 de"])
+
+    def test_key_function_must_not_return_none(self):
+        a, _ = self.two()
+        self.assertRaisesRegex(TypeError, "returned None", a.cache.cached(lambda user: user, key=give(None)), "ann")
+
+    def test_keyword_arguments_are_part_of_the_key_in_any_order(self):
+        a, _ = self.two()
+        prices = iter(range(10))
+        price = a.cache.cached(lambda id, **filters: next(prices))
+        self.assertEqual([price(1), price(1, a=1, b=2), price(1, b=2, a=1), price(1, b=1, a=2)], [0, 1, 1, 2])
+
+    def test_decorated_function_has_evaluated_annotations_if_they_exist(self):
+        a, b = self.two()
+
+        def route(id: "UUID"):
+            pass
+
+        def typed(id: "Unknown"):  # noqa: F821
+            pass
+
+        signatures = [inspect.signature(a.cache.cached(route)), inspect.signature(b.cache.cached(typed))]
+        self.assertEqual([each.parameters["id"].annotation for each in signatures], [UUID, "Unknown"])
+
+    def test_enum_or_date_is_the_key_that_a_row_or_a_url_has(self):
+        a, b = self.two()
+        keys = {
+            enum.Enum("Int", {"A": 1}, type=int).A: 1,
+            enum.Enum("Plain", {"A": "a"}).A: "a",
+            date.min: "0001-01-01",
+        }
+        for key, raw in keys.items():
+            a.cache.get(key, give("old"))
+            b.cache.invalidate(raw)
+            self.assertEqual(a.cache.get(key, give("new")), "new")
+        self.assertRaisesRegex(TypeError, "not datetime. Convert it to text", a.cache.get, datetime.min, never)
+
+    def test_response_with_a_cookie_is_refused(self):
+        a, _ = self.two()
+        for key, response in enumerate([Response(), flask.Response(), HttpResponse()]):
+            a.cache.get(("plain", key), give(response))
+            response.set_cookie("sid", "ann")
+            self.assertRaisesRegex(TypeError, "sets a cookie", a.cache.get, key, give(response))
+
+    @mock.patch.object(flight, "FIRST_TERM", 600)
+    def test_load_that_reaches_its_own_key_does_not_wait_for_itself(self):
+        a, _ = self.two()
+        contexts = []
+
+        def load(key):
+            contexts.append(contextvars.copy_context())
+            return "outer " + a.cache.get_many([key, "other"], each("inner"))[key]
+
+        self.assertEqual(spawn(a.cache.get, "k", load).result(30), "outer inner")
+        self.assertEqual(
+            contexts[0].run(a.cache.get_many, ["k", "other"], never), {"k": "outer inner", "other": "inner"}
+        )
+
+    def test_names_that_look_like_the_place_of_a_value_are_sent_as_they_are(self):
+        a, b = self.two('"\\u0000"')
+        a.cache.get_many([1, 2], each("value"))
+        self.assertEqual(b.cache.get_many([1, 2], never), {1: "value", 2: "value"})
 
     def test_values_expire_everywhere(self):
         a, b = self.two(ttl=0.2)
@@ -406,7 +503,7 @@ class CacheTests(Base):
             Scopes("other application", "test", give("secret")).sign("4", data),
         ]
         for key, forged in enumerate(forgeries):
-            with mock.patch.object(owners.base64, "b64encode", give(base64.b64encode(forged))):
+            with mock.patch.object(owners, "Base64", give(owners.Base64(forged))):
                 a.cache.get(key, give("genuine"))
             with mock.patch("pickle.loads") as loads:
                 self.assertEqual(b.cache.get(key, give("loaded")), "loaded")
@@ -494,7 +591,7 @@ class CacheTests(Base):
     def test_client_that_is_too_far_behind_asks_the_owners_and_runs_no_load(self):
         a, b = self.two()
         a.cache.get_many(["kept", "purged"], each("old"))
-        b.cache.invalidate("purged", *range(9000))
+        b.cache.invalidate("purged", *range(17_000))
         self.assertEqual(a.cache.get("kept", never), "old")
         self.assertEqual(a.cache.get("purged", give("new")), "new")
 
@@ -538,6 +635,7 @@ class CacheTests(Base):
         klatch.flask.Klatch(app)
         app.get("/")(lambda: [cache.get(key, str) for cache in (first, second) for key in (1, 2)])
         app.test_client().get("/")
+        first._table().application.owners.settle()
         with app.app_context():
             calls = klatch.flask.health()["calls"]
             self.assertEqual(app.test_client().get("/").json, ["1", "2", "1", "2"])
@@ -604,11 +702,11 @@ class AsyncTests(Base, IsolatedAsyncioTestCase):
         a, b = self.two()
         slow, first = await self.abegin(a.cache, "k", "value")
         reads = [asyncio.create_task(process.cache.aget("k", slow)) for process in (a, b) for _ in range(50)]
-        while not b.calls["get"]:
+        while b.calls["get"] < 2:  # only the second waits
             await asyncio.sleep(0.005)
         slow.finish.set()
         self.assertEqual(set(await asyncio.gather(first, *reads)), {"value"})
-        self.assertEqual((slow.count, b.calls["get"]), (1, 1))
+        self.assertEqual((slow.count, b.calls["get"]), (1, 2))
         self.assertLessEqual(b.calls["check"], 2)
 
     async def test_load_runs_in_its_callers_task_and_may_read_other_keys(self):
@@ -622,6 +720,12 @@ class AsyncTests(Base, IsolatedAsyncioTestCase):
             return a.cache.get("sync", str) + await a.cache.aget("async", AsyncLoad("+async"))
 
         self.assertEqual((await a.cache.aget("k", load), variable.get()), ("sync+async", "k"))
+
+    @mock.patch.object(flight, "FIRST_TERM", 600)
+    async def test_load_that_reaches_its_own_key_in_another_task_does_not_wait_for_itself(self):
+        a, _ = self.two()
+        read = a.cache.aget("k", lambda key: asyncio.create_task(a.cache.aget(key, AsyncLoad("inner"))))
+        self.assertEqual((await asyncio.wait_for(read, 30), a.cache.get("k", never)), ("inner", "inner"))
 
     async def test_tags_see_the_context_variables_that_the_load_has_set(self):
         dependencies = contextvars.ContextVar("dependencies", default=())
@@ -758,15 +862,6 @@ class AsyncTests(Base, IsolatedAsyncioTestCase):
         self.assertEqual(a.cache.get("k", never), "value")
         self.assertLess(time.monotonic() - began, checks.STUCK_AFTER / 2)
         self.assertEqual(await task, "value")
-
-    async def test_flood_of_misses_leaves_connections_for_the_sessions(self):
-        a, _ = self.two()
-        in_flight = [0]
-        a.before = lambda _: in_flight.append(in_flight[-1] + 1)
-        a.after = lambda _: in_flight.append(in_flight[-1] - 1)
-        await asyncio.gather(*(a.cache.aget(key, AsyncLoad(key)) for key in range(100)))
-        self.assertEqual((a.calls["get"], a.calls["fill"]), (100, 100))
-        self.assertLessEqual(max(in_flight), owners.MAX_CALLS + owners.MAX_WAITING + 1)
 
     async def test_decorator_takes_a_key_function_for_a_route_with_a_dependency(self):
         a, b = self.two()

@@ -196,7 +196,7 @@ class WriteTests(Processes, SimpleTestCase):
         first = in_request(self.a.get_or_set, "count", never)
         held.begun.wait()
         second = in_request(self.a.get_or_set, "count", never)
-        until(lambda: self.a._cache._table()._flights[":1:count"]._waiters)
+        until(lambda: self.a._cache._table().flights[":1:count"]._waiters)
         self.b.incr("count")
         held.finish.set()
         self.assertEqual((first.result(), second.result()), (1, 2))
@@ -248,15 +248,15 @@ class StaleTests(Processes, SimpleTestCase):
     def test_stale_items_are_sent_again_after_a_check_with_the_same_id(self):
         puts = []
 
-        def send(operation, body, optional=False):
+        def send(operation, body, *args, **options):
             if operation != "put":
-                return real_send(operation, body, optional)
+                return real_send(operation, body, *args, **options)
             puts.append((body["id"], len(body["items"]), self.tap.calls["check"]))
             return {"epoch": 0, "items": [{"status": next(statuses)} for _ in body["items"]]}
 
-        application = self.a._cache._table().application
-        real_send = application.send
-        self.enterContext(mock.patch.object(application, "send", send))
+        owners = self.a._cache._table().application.owners
+        real_send = owners._send
+        self.enterContext(mock.patch.object(owners, "_send", send))
         statuses = iter(["stored", "stale", "stored"])
         self.a.set_many({1: 1, 2: 2})
         self.assertEqual(puts, [(puts[0][0], 2, 1), (puts[0][0], 1, 2)])

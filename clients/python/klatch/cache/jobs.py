@@ -1,0 +1,78 @@
+"""Runs background work as a request."""
+
+import asyncio
+import functools
+import inspect
+from collections.abc import Callable
+from concurrent.futures import Future
+from typing import Any, TypeVar, overload
+
+from ..client.call import OPTIONAL_TIMEOUT
+from ..client.handover import current_reader
+from .requests import Request
+from .waiting import wait_for_all
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+
+class Job:
+    """The context manager and the decorator that job returns."""
+
+    _request: Request | None = None
+
+    def __call__(self, function: F) -> F:
+        return job(function)
+
+    def __enter__(self) -> None:
+        if self._request:
+            raise RuntimeError("this job is already running; call job() for each with statement")
+        self._request = Request.within(current_reader.get(), is_call=False)
+        self._request.__enter__()
+
+    def __exit__(self, *_: object) -> None:
+        wait_for_all(self._end(), OPTIONAL_TIMEOUT)
+
+    async def __aenter__(self) -> None:
+        self.__enter__()
+
+    async def __aexit__(self, *_: object) -> None:
+        if fills := self._end():
+            await asyncio.wait(map(asyncio.wrap_future, fills), timeout=OPTIONAL_TIMEOUT)
+
+    def _end(self) -> list[Future[None]]:
+        """End the request, and return the fills to wait for. A forked worker may exit without running atexit."""
+        request = self._request
+        assert request
+        self._request = None
+        request.__exit__()
+        return [fill for application in request.applications() for fill in application.owners.unfinished()]
+
+
+@overload
+def job() -> Job: ...
+
+
+@overload
+def job(function: F, /) -> F: ...
+
+
+def job(function: Callable[..., Any] | None = None, /) -> Any:
+    """Treat background work as a web request, so that its reads of all caches share a check.
+
+    Use it as "with job():" or "async with job():", or decorate a function, async or not, with "@job". A job sees every
+    invalidation and write that has returned before it began, and later ones within three seconds.
+    """
+    if function is None:
+        return Job()
+    if not callable(function):
+        raise TypeError('job takes a function, as in "@job", or no argument, as in "with job():"')
+
+    def wrapper(*args: Any, **kwargs: Any) -> Any:
+        with Job():
+            return function(*args, **kwargs)
+
+    async def async_wrapper(*args: Any, **kwargs: Any) -> Any:
+        async with Job():
+            return await function(*args, **kwargs)
+
+    return functools.wraps(function)(async_wrapper if inspect.iscoroutinefunction(function) else wrapper)

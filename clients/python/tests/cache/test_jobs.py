@@ -1,0 +1,86 @@
+"""Background work that runs as a request."""
+
+import asyncio
+from unittest import IsolatedAsyncioTestCase
+
+from django.test import SimpleTestCase
+
+from klatch.cache import job
+from klatch.cache.requests import Request
+
+from .processes import give, holding, never, spawn
+from .test_backend import Processes
+from .test_cache import AsyncLoad, Base, each
+
+
+class JobTests(Base, IsolatedAsyncioTestCase):
+    async def test_each_form_checks_once_and_sees_earlier_invalidations(self):
+        a, b = self.two()
+        keys = range(5)
+
+        def read():
+            return {a.cache.get(key, never) for key in keys}
+
+        async def aread():
+            return {await a.cache.aget(key, never) for key in keys}
+
+        def block():
+            with job():
+                return read()
+
+        async def ablock():
+            async with job():
+                return await aread()
+
+        for version, form in enumerate([block, job(read), job()(read), ablock, job(aread), job()(aread)]):
+            b.cache.invalidate_all()
+            b.cache.get_many(keys, each(version))
+            for _ in range(2):
+                a.calls.clear()
+                result = form()
+                self.assertEqual(await result if asyncio.iscoroutine(result) else result, {version})
+            self.assertEqual(a.calls, {"check": 1})
+
+    def test_job_in_a_request_checks_for_itself_and_shares_nothing_that_it_builds_from_an_old_value(self):
+        a, b = self.two()
+        with Request():
+            y = a.cache.get("y", give("old"))
+            b.cache.invalidate("x", "y")
+            with job():
+                self.assertEqual(a.cache.get("y", give("new")), "new")
+                a.cache.get("x", give(y))
+        self.assertEqual([process.cache.get("x", give("new")) for process in (a, b)], ["new", "new"])
+
+    async def test_job_waits_for_its_fills_only_at_its_end(self):
+        a, _ = self.two()
+        load = AsyncLoad("value")
+
+        @job
+        async def work():
+            return [await a.cache.aget(key, load) for key in range(2)]
+
+        with holding(a, "fill"):
+            task = asyncio.create_task(work())
+            while a.calls["fill"] < 2:
+                await asyncio.sleep(0.005)
+            await asyncio.sleep(0.05)
+            self.assertFalse(task.done())
+        self.assertEqual(await task, ["value", "value"])
+
+    def test_wrong_use_gets_a_specific_error(self):
+        self.assertRaisesRegex(TypeError, "takes a function", job, "name")
+        with (running := job()):
+            self.assertRaisesRegex(RuntimeError, "already running", running.__enter__)
+
+
+class DjangoJobTests(Processes, SimpleTestCase):
+    def test_job_checks_once_and_stores_no_load_that_a_delete_has_overtaken(self):
+        self.a.get_or_set("hit", give("value"))
+        self.tap.calls.clear()
+        with job():
+            self.assertEqual({self.a.get("hit") for _ in range(5)}, {"value"})
+            self.assertEqual(self.tap.calls, {"check": 1})
+            self.a.get("k")
+            spawn(self.b.delete, "k").result()
+            self.a.set("k", "old")
+        self.assertEqual(self.everywhere("k"), [None, None])
