@@ -35,7 +35,8 @@ func (p *page) verifyOwnCache() {
 	}
 }
 
-// What the Node.js code in docs/frameworks/express.md takes for granted. Each row that is loaded has a new serial number.
+// What the Node.js code in docs/frameworks/express.md takes for granted. Each row that is loaded has a new serial
+// number.
 const (
 	cacheGuidePrelude = `
 import { KlatchStore } from "connect-klatch";
