@@ -12,7 +12,7 @@ import (
 const minMemory = 64 << 20
 
 // The parts of the memory setting, as divisors. The rest is for connections, the store's client, the copies that
-// requests make of their data, and garbage. docs/operations/capacity.md has the same table.
+// requests make of their data, and garbage. docs/operations/capacity.md lists the main parts.
 const (
 	sharedPart  = 2 // the near cache, and the modules that are turned on
 	minNearPart = 4
