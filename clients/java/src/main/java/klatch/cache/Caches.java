@@ -14,7 +14,10 @@ public final class Caches implements AutoCloseable {
     final Client.Log log;
     final Calls calls;
     final Checks checks;
+    final Fills fills;
+    final Gets gets;
     final Invalidations invalidations;
+    final Writes writes;
 
     /** It asks "client" before each call, and never closes the result, so that the sessions can lend theirs. */
     public Caches(String application, Supplier<Client> client, Client.Log log) {
@@ -22,9 +25,12 @@ public final class Caches implements AutoCloseable {
         this.application = application;
         this.log = log;
         tracing = new Tracing(log);
-        calls = new Calls(client, application, tracing);
+        calls = new Calls(client, application);
         checks = new Checks(calls, log);
-        invalidations = new Invalidations(calls, checks, log);
+        fills = new Fills(calls, checks);
+        gets = new Gets(calls, checks, fills);
+        invalidations = new Invalidations(calls, checks, tracing, log);
+        writes = new Writes(calls, checks, fills, invalidations);
     }
 
     /** Creates a cache, which keeps up to maxBytes in this process. It throws IllegalArgumentException. */
@@ -39,7 +45,7 @@ public final class Caches implements AutoCloseable {
     /** Returns the check that covers the request, once it has succeeded or failed. */
     public CompletableFuture<Check> check(Request request) {
         Check check = checks.of(request);
-        return check.done.thenApply(ignored -> check);
+        return request.ready(check).thenApply(ignored -> check);
     }
 
     /**
@@ -53,7 +59,9 @@ public final class Caches implements AutoCloseable {
 
     @Override
     public void close() {
+        fills.flush();
         invalidations.close();
         calls.close();
+        checks.cancelReport();
     }
 }

@@ -44,6 +44,12 @@ final class Entries {
         return entry;
     }
 
+    /** Reports whether a key has an entry that a check may confirm. */
+    boolean has(String key) {
+        Entry entry = entries.policy().getIfPresentQuietly(key);
+        return entry != null && !entry.isExpired() && isValid(entry);
+    }
+
     /** Stores an entry if it is valid, and reports whether it is. */
     boolean keep(String key, Entry entry) {
         boolean valid = isValid(entry);

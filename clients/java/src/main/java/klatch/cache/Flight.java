@@ -53,11 +53,15 @@ final class Flight {
     }
 
     /**
-     * Reports whether the result will be new enough for a request with this check, whatever is invalidated meanwhile.
-     * That is so if the flight uses no data from before that request began.
+     * Reports whether the result will be new enough for a request with these checks, whatever is invalidated meanwhile.
+     * That is so if the flight uses no data from before that request began, nor from before the epoch that the request
+     * gives its own loads. A check that is sent later can reach its node earlier, and so have the lower epoch.
      */
-    boolean satisfies(Check check) {
-        return since.serial >= check.serial;
+    boolean satisfies(Check first, Check latest) {
+        if (!since.equals(latest) && since.serial < latest.barrier) {
+            return false;
+        }
+        return !first.hasSucceeded() || (since.isIn(first.purges) && since.epoch >= first.epoch);
     }
 
     /**

@@ -8,7 +8,11 @@ import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.stream.Collectors;
+import klatch.cache.Batcher.Kind;
+import klatch.client.Call;
 import klatch.client.Client;
+import klatch.client.Tracing;
 
 /** Sends the invalidations of all caches of an application, and retries those that have failed. It is thread-safe. */
 final class Invalidations {
@@ -18,20 +22,34 @@ final class Invalidations {
     private static final int MAX_FAILED = 16_384;
 
     private static final long RETRY_MILLIS = 1_000;
+    private static final int THREADS = 4;
+
+    /** One failure of some scopes. Only its identity tells it from a later one. */
+    private static final class Failure {
+        final String cache;
+
+        Failure(String cache) {
+            this.cache = cache;
+        }
+    }
 
     private final Calls calls;
     private final Checks checks;
+    private final Tracing tracing;
     private final Client.Log log;
-    /** For each scope, an object that identifies its last failure. */
-    private final Map<String, Object> failed = new ConcurrentHashMap<>();
+    private final Batcher<Check> batcher;
+    /** The last failure of each scope. */
+    private final Map<String, Failure> failed = new ConcurrentHashMap<>();
 
     private final AtomicBoolean retrying = new AtomicBoolean();
     private volatile boolean closed;
 
-    Invalidations(Calls calls, Checks checks, Client.Log log) {
+    Invalidations(Calls calls, Checks checks, Tracing tracing, Client.Log log) {
         this.calls = calls;
         this.checks = checks;
+        this.tracing = tracing;
         this.log = log;
+        batcher = new Batcher<>(calls, Kind.WRITE, THREADS, MAX_SCOPES);
     }
 
     /** Reports whether one of the scopes has an invalidation that has failed, and that no retry has made good. */
@@ -41,21 +59,32 @@ final class Invalidations {
 
     /** Takes over scopes whose invalidation or put has failed. This process uses none of their values meanwhile. */
     void retryLater(List<String> scopes, String all) {
-        var failure = new Object();
+        var failure = new Failure(all);
         for (String scope : failed.size() + scopes.size() > MAX_FAILED ? List.of(all) : scopes) {
             failed.put(scope, failure);
         }
         scheduleRetry();
     }
 
-    /** Invalidates scopes. If that fails, the caller must call {@link #retryLater}. */
-    CompletableFuture<Void> send(List<String> scopes) {
-        CompletableFuture<Void> sent = CompletableFuture.completedFuture(null);
-        for (int start = 0; start < scopes.size(); start += MAX_SCOPES) {
-            List<String> batch = scopes.subList(start, Math.min(start + MAX_SCOPES, scopes.size()));
-            sent = sent.thenCompose(ignored -> calls.invalidate(batch)).thenApply(response -> null);
-        }
-        return sent;
+    /**
+     * Invalidates scopes of the cache whose scope is "all". The result is a check from afterwards, or null. After a
+     * failure, the caller must call {@link #retryLater}.
+     */
+    CompletableFuture<Check> send(String all, List<String> scopes) {
+        List<Item<Check>> items = scopes.stream().map(Item<Check>::new).collect(Collectors.toList());
+        List<CompletableFuture<Check>> sent = batcher.add(all, items, tracing.current(), batch -> call(all, batch));
+        return CompletableFuture.allOf(sent.toArray(CompletableFuture[]::new)).thenApply(ignored -> {
+            Check check = sent.get(0).join();
+            return sent.stream().allMatch(result -> result.join() == check) ? check : null;
+        });
+    }
+
+    private void call(String all, List<Item<Check>> items) {
+        Map<String, Object> body = Map.of("scopes", Item.scopesOf(items), "caches", List.of(all));
+        Call call = calls.call("invalidate", body).slack(Calls.WRITE_SLACK);
+        var carried = new CarriedCheck(checks, call);
+        Check check = checks.afterChange(carried.receive(calls.send(call)), true);
+        items.forEach(item -> item.result.complete(check));
     }
 
     private void scheduleRetry() {
@@ -66,13 +95,14 @@ final class Invalidations {
 
     /** Ignores an error: the callers have had the first one, and the client logs an outage. */
     private void retry() {
-        var batch = new HashMap<>(failed);
-        send(new ArrayList<>(batch.keySet())).whenComplete((ignored, error) -> {
-            if (error == null) {
-                checks.expire();
-                // A scope that has failed again meanwhile stays, because the data may have changed after this retry.
-                batch.forEach(failed::remove);
-            }
+        var byCache = new HashMap<String, Map<String, Failure>>();
+        failed.forEach((scope, failure) ->
+                byCache.computeIfAbsent(failure.cache, all -> new HashMap<>()).put(scope, failure));
+        var retries = new ArrayList<CompletableFuture<?>>();
+        // A scope that has failed again meanwhile stays, because the data may have changed after this retry.
+        byCache.forEach((all, batch) ->
+                retries.add(send(all, List.copyOf(batch.keySet())).thenRun(() -> batch.forEach(failed::remove))));
+        CompletableFuture.allOf(retries.toArray(CompletableFuture[]::new)).whenComplete((ignored, error) -> {
             retrying.set(false);
             scheduleRetry();
         });

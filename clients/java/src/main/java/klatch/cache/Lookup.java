@@ -3,7 +3,7 @@ package klatch.cache;
 /** The result of {@link SharedCache#peek}: a value, which may be null, or a miss. */
 public final class Lookup {
     public static final Lookup MISS = new Lookup(null, Kind.ABSENT, false);
-    /** A miss after which the process must not keep what it loads. */
+    /** A miss after which the process must neither keep nor share what it loads. */
     public static final Lookup PRIVATE_MISS = new Lookup(null, Kind.ABSENT, true);
     /** A miss because no node could be asked. */
     public static final Lookup FAILED = new Lookup(null, Kind.UNKNOWN, true);
@@ -19,7 +19,7 @@ public final class Lookup {
         UNKNOWN
     }
 
-    /** Whether the process must not keep what it loads after this miss. */
+    /** Whether the process must neither keep nor share what it loads after this miss. */
     public final boolean isPrivate;
 
     private final Object value;

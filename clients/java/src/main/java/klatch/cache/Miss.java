@@ -54,10 +54,23 @@ final class Miss {
         trace = cache.caches.tracing.current();
     }
 
+    /** Returns the value. If the check is not done, it is a result of {@link Checks#forGet}. */
     CompletableFuture<Object> resolve() {
-        Entry unkept = request.findUnkept(cache.scopesOf(key), check);
         // The last step moves to the executor whether the read has succeeded or failed.
-        return (unkept != null ? use(unkept) : attempt(true)).whenCompleteAsync((value, error) -> {}, executor);
+        return (check.done.isDone() ? find() : findWithCheck()).whenCompleteAsync((value, error) -> {}, executor);
+    }
+
+    private CompletableFuture<Object> find() {
+        Entry unkept = request.findUnkept(cache.scopesOf(key), check);
+        return unkept != null ? use(unkept) : attempt(true);
+    }
+
+    /** Lets the get carry the check, unless the request can wait for another one's flight instead. */
+    private CompletableFuture<Object> findWithCheck() {
+        var own = new Flight(since, null);
+        return cache.flights.putIfAbsent(key, own) == null
+                ? fly(own)
+                : cache.caches.checks.sendAlone(check).thenCompose(ignored -> attempt(true));
     }
 
     /** Joins or starts a flight. It may run on any thread, so it leaves the application's code to the executor. */
@@ -81,11 +94,12 @@ final class Miss {
     }
 
     private CompletableFuture<Object> fly(Flight own) {
-        return (check.hasSucceeded() ? fetch(own) : load(own, true)).whenComplete((value, error) -> {
+        boolean hasFailed = check.done.isDone() && !check.hasSucceeded();
+        return (hasFailed ? load(own, Lookup.FAILED) : fetch(own, false)).whenComplete((value, error) -> {
             if (error != null) {
                 own.canceled |= isCancellation(error);
                 own.error = error;
-                end(own, null);
+                end(own, null, false);
             }
         });
     }
@@ -99,12 +113,13 @@ final class Miss {
         if (flight.isOverdue()) {
             return false;
         }
-        return flight.satisfies(check) || (isFirst && (mayBeValid(flight.since) || !mayBeValid(since)));
+        return flight.satisfies(since, check) || (isFirst && (mayBeValid(flight.since) || !mayBeValid(since)));
     }
 
     /** Reports whether the result of a load could still be valid, given the first check of its request. */
     private boolean mayBeValid(Check first) {
-        return cache.entries.isValid(new Entry(null, cache.scopesOf(key), first.purges, first.epoch, 0));
+        return !first.done.isDone()
+                || cache.entries.isValid(new Entry(null, cache.scopesOf(key), first.purges, first.epoch, 0));
     }
 
     private CompletableFuture<Object> afterWaiting(Flight flight) {
@@ -112,11 +127,12 @@ final class Miss {
             return fly(new Flight(since, null)); // nobody can find this flight, so all waiters ask at once
         }
         Entry entry = flight.entry;
-        if (entry != null && (flight.satisfies(check) || (check.hasSucceeded() && cache.entries.isValid(entry)))) {
+        if (entry != null
+                && (flight.satisfies(since, check) || (check.hasSucceeded() && cache.entries.isValid(entry)))) {
             cache.entries.hits.incrementAndGet();
             return use(entry);
         }
-        if (flight.error != null && !flight.canceled && flight.satisfies(check)) {
+        if (flight.error != null && !flight.canceled && flight.satisfies(since, check)) {
             return CompletableFuture.failedFuture(flight.error);
         }
         entry = cache.entries.find(key, check);
@@ -129,38 +145,43 @@ final class Miss {
                 .thenCompose(found -> found.isHit() ? completedFuture(found.value()) : runLoad(load));
     }
 
-    /** Asks the owner until it has the value, or tells this request to load it. */
-    private CompletableFuture<Object> fetch(Flight flight) {
-        CompletableFuture<Void> pause = cache.caches.calls.delay(POLL_MILLIS);
-        return trace.call(() -> cache.fetch(key, since, true))
+    /**
+     * Asks the owner until it has the value, or tells this request to load it. The first get does not wait at the node,
+     * so that it can share a call with other keys, and so that a hung node is noticed within a second.
+     */
+    private CompletableFuture<Object> fetch(Flight flight, boolean wait) {
+        CompletableFuture<Void> pause = wait ? cache.caches.calls.delay(POLL_MILLIS) : completedFuture(null);
+        return trace.call(() -> cache.caches.gets.fetch(cache, key, check, since, wait))
                 .thenComposeAsync(
                         fetched -> {
                             if (fetched.isPending) {
-                                return pause.thenCompose(ignored -> fetch(flight));
+                                return pause.thenCompose(ignored -> fetch(flight, true));
                             }
-                            Lookup shared = cache.decode(fetched.entry);
+                            Lookup shared = cache.read(fetched);
                             if (!shared.isHit()) {
-                                return load(flight, fetched.isPrivate);
+                                return load(flight, shared);
                             }
                             flight.isPrivateHit = fetched.isPrivate;
-                            end(flight, fetched.entry);
+                            end(flight, fetched.entry, cache.entries.keep(key, fetched.entry));
                             return completedFuture(shared.value());
                         },
                         executor);
     }
 
     /** Runs the load function, and reports the result to the owner and to the waiting requests. */
-    private CompletableFuture<Object> load(Flight flight, boolean isPrivate) {
+    private CompletableFuture<Object> load(Flight flight, Lookup miss) {
         return runLoad(() -> startLoad(flight))
                 .thenApply(loaded -> {
                     Value value = encode.apply(loaded);
-                    trace.run(() -> cache.sendFill(key, value, since));
-                    end(flight, cache.newEntry(key, value, isPrivate ? null : since.purges, since.epoch));
+                    Entry entry = cache.newEntry(key, value, miss.isPrivate ? null : since.purges, since.epoch);
+                    boolean kept = cache.entries.keep(key, entry);
+                    trace.run(() -> cache.sendFill(key, value, entry, since, miss));
+                    end(flight, entry, kept);
                     return loaded;
                 })
                 .whenComplete((loaded, error) -> {
                     if (error != null) {
-                        trace.run(() -> cache.sendFill(key, null, since));
+                        trace.run(() -> cache.sendFill(key, null, null, since, miss));
                     }
                 });
     }
@@ -185,9 +206,8 @@ final class Miss {
     }
 
     /** Ends the request's own flight. The entry is null if it has failed. */
-    private void end(Flight flight, Entry entry) {
+    private void end(Flight flight, Entry entry, boolean kept) {
         flight.entry = entry;
-        boolean kept = entry != null && cache.entries.keep(key, entry);
         if (entry != null && !kept && entry.purges != null) {
             request.addUnkept(entry, check);
         }

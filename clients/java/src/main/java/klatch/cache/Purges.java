@@ -6,6 +6,7 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.function.Predicate;
 import klatch.client.Reply;
 
 /**
@@ -18,10 +19,10 @@ import klatch.client.Reply;
 final class Purges {
     private static final int MAX_GENERATIONS = 32_768;
 
-    /** Names the node that the epoch comes from. */
+    /** Lets a node verify that the epoch belongs to its store. */
     private String source;
 
-    private long epoch;
+    private long epoch = -1;
     /** Generations up to this epoch are unknown or forgotten. */
     private long floor;
     /** By scope, roughly the oldest first. */
@@ -29,9 +30,16 @@ final class Purges {
     /** The scopes whose invalidation has failed, and so has no generation yet. */
     private Set<?> unstored = Set.of();
 
-    /** Records the response to a check, and returns its epoch. */
+    /**
+     * Records the response to a check that was sent with a position of these Purges, and returns its epoch. A response
+     * that a newer one has overtaken has nothing new.
+     */
     synchronized long apply(Map<String, Object> response) {
-        epoch = ((Number) response.get("epoch")).longValue();
+        long reached = ((Number) response.get("epoch")).longValue();
+        if (reached < epoch) {
+            return reached;
+        }
+        epoch = reached;
         source = (String) response.get("source");
         if (Boolean.TRUE.equals(response.get("reset")) || Boolean.TRUE.equals(response.get("everything"))) {
             floor = epoch;
@@ -45,8 +53,27 @@ final class Purges {
             floor = Math.max(floor, oldest.next());
             oldest.remove();
         }
-        unstored = Set.copyOf((List<?>) response.getOrDefault("unstored", List.of()));
         return epoch;
+    }
+
+    /** Like {@link #apply}, for a "check" call. Only that reports the failed invalidations. */
+    synchronized long applyWithUnstored(Map<String, Object> response) {
+        unstored = Set.copyOf((List<?>) response.getOrDefault("unstored", List.of()));
+        return apply(response);
+    }
+
+    /** Returns the position for a carried check, or null if only a "check" call can tell what has changed. */
+    synchronized String header() {
+        return unstored.isEmpty() ? epoch + " " + source : null;
+    }
+
+    /** Returns the highest known generation of the matching scopes, or 0. */
+    synchronized long lastGeneration(Predicate<String> matches) {
+        return generations.entrySet().stream()
+                .filter(purge -> matches.test(purge.getKey()))
+                .mapToLong(Map.Entry::getValue)
+                .max()
+                .orElse(0);
     }
 
     /** Returns a new body for a call, with the fields that tell the node how much this process knows. */

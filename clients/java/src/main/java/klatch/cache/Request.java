@@ -7,6 +7,7 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 
 /** The checks of one web request, or of one call outside a request. It is thread-safe. */
@@ -36,6 +37,7 @@ public final class Request {
 
     private long unkeptBytes;
     private boolean hasLocked;
+    private int renewals;
 
     /**
      * Returns a Request for one call that is made after this request's response has ended. The caller may be unrelated
@@ -64,17 +66,61 @@ public final class Request {
     }
 
     /** Notes that the request has got its session's lock or turn, or has added a key, which may be a lock. */
-    public synchronized void locked() {
+    synchronized void locked() {
         hasLocked = true;
-        checkAgain();
-    }
-
-    /** Makes the request check again before its next read. */
-    public void checkAgain() {
         renew(null);
     }
 
+    /** Like {@link #locked()}, for a call that may have carried a check. See {@link #afterChange}. */
+    synchronized void locked(Check check, int renewalsAtCall) {
+        hasLocked = true;
+        afterChange(check, renewalsAtCall);
+    }
+
+    /** Returns a number that changes whenever the request gets or needs another check. */
+    synchronized int renewals() {
+        return renewals;
+    }
+
+    /**
+     * Takes a carried check, unless the request has got or needed another one during the call. It may have written on
+     * another thread meanwhile, for example, which the check does not show.
+     */
+    synchronized void offer(Check check, int renewalsAtCall) {
+        if (renewals == renewalsAtCall) {
+            renew(check);
+        }
+    }
+
+    /** Like {@link #offer}, but no earlier check counts any more. The check may be null. */
+    private void afterChange(Check check, int renewalsAtCall) {
+        renew(renewals == renewalsAtCall ? check : null);
+    }
+
+    /** Returns the latest check for a read. A carried check that no read has used does not count as the first. */
+    synchronized Check use() {
+        if (first == null) {
+            first = latest;
+        }
+        return latest;
+    }
+
+    boolean isFirstCheckDone() {
+        Check check = first;
+        return check == null || check.done.isDone();
+    }
+
+    /**
+     * Returns what a read with this check has to wait for. That includes the first check, which a later one can overtake.
+     * A load gets the first check's epoch, and so must not begin before it.
+     */
+    CompletableFuture<Void> ready(Check check) {
+        return isFirstCheckDone() ? check.done : CompletableFuture.allOf(first.done, check.done);
+    }
+
+    /** Sets the latest check. With null, the request checks again before its next read. */
     synchronized void renew(Check check) {
+        renewals++;
         latest = check;
         unkept.clear();
         unkeptBytes = 0;
@@ -118,21 +164,22 @@ public final class Request {
         return misses.remove(scopes);
     }
 
-    /** Notes a write of some keys of a cache. */
-    synchronized void wrote(String cacheScope, Collection<String> keyScopes) {
+    /** Notes a write of some keys of a cache. {@link #afterChange} gets the last two arguments. */
+    synchronized void wrote(String cacheScope, Collection<String> keyScopes, Check check, int renewalsAtCall) {
         keyScopes.forEach(scope -> misses.remove(List.of(cacheScope, scope)));
         addWritten(keyScopes);
+        afterChange(check, renewalsAtCall);
     }
 
-    synchronized void cleared(String cacheScope) {
+    synchronized void cleared(String cacheScope, Check check, int renewalsAtCall) {
         misses.keySet().removeIf(scopes -> scopes.contains(cacheScope));
         addWritten(List.of(cacheScope));
+        afterChange(check, renewalsAtCall);
     }
 
     private void addWritten(Collection<String> scopes) {
         if (written.size() + scopes.size() <= MAX_WRITTEN) {
             written.addAll(scopes);
         }
-        checkAgain();
     }
 }

@@ -4,26 +4,46 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.nio.ByteBuffer;
 import java.util.Base64;
+import java.util.UUID;
 import klatch.client.Sha256;
 
 /**
  * Computes the scopes of one cache. A scope is a hash that stands for what an invalidation can name: the whole cache,
- * or a key. Nodes see only scopes; see docs/contributing/cache-protocol.md#scopes.
+ * a key or a tag. Nodes see only scopes; see docs/contributing/cache-protocol.md#scopes.
  */
 final class Scopes {
     private static final int MAX_NAME_BYTES = 128;
     private static final int LENGTH = 22;
 
     final String all;
+    /** The tag of each value that may have come from a load. See {@link ClearRepeat}. */
+    final String loaded;
+
     private final String prefix;
 
     Scopes(String application, String cache) {
         prefix = application + '\0' + cache + '\0';
         all = hash(prefix);
+        loaded = hash(prefix + "tklatch:loaded");
     }
 
     String ofKey(String key) {
         return hash(prefix + 'k' + key);
+    }
+
+    /** Returns a scope that nothing else has. */
+    static String random() {
+        return hash(UUID.randomUUID().toString());
+    }
+
+    /** Returns a new scope for which {@link #isMark} is true. */
+    String newMark() {
+        return all.substring(0, LENGTH / 2) + random().substring(LENGTH / 2);
+    }
+
+    /** Reports whether a scope is the cache's own, or begins like it. */
+    boolean isMark(String scope) {
+        return scope.regionMatches(0, all, 0, LENGTH / 2);
     }
 
     /** Throws IllegalArgumentException if the nodes would refuse this name of an application or a cache. */

@@ -5,11 +5,8 @@ import static java.util.concurrent.CompletableFuture.completedFuture;
 import java.io.IOException;
 import java.lang.System.Logger.Level;
 import java.util.ArrayList;
-import java.util.Base64;
-import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Executor;
@@ -17,9 +14,7 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Function;
 import java.util.function.Supplier;
 import java.util.stream.Collectors;
-import klatch.cache.Write.Op;
-import klatch.client.Sha256;
-import klatch.client.TraceContext;
+import klatch.cache.Writes.Op;
 
 /**
  * One named cache. It is thread-safe, and no method blocks. No read fails because of klatch: in an outage, it misses.
@@ -39,8 +34,6 @@ public final class SharedCache {
 
     private final String name;
     private final Codec codec;
-    /** The fills in flight, by their key's scope. */
-    private final Map<String, CompletableFuture<Void>> fills = new ConcurrentHashMap<>();
 
     private final AtomicBoolean warnedOfUnreadable = new AtomicBoolean();
     private final AtomicBoolean warnedOfSize = new AtomicBoolean();
@@ -60,8 +53,12 @@ public final class SharedCache {
             Supplier<? extends CompletableFuture<?>> load,
             Function<Object, Value> encode,
             Executor executor) {
+        Check unsent = checkForGet(request, key);
+        if (unsent != null) {
+            return new Miss(this, key, request, unsent, load, encode, executor).resolve();
+        }
         Check check = caches.checks.of(request);
-        return after(check, executor, () -> {
+        return after(request.ready(check), executor, () -> {
             Lookup local = decode(entries.find(key, check));
             if (local.isHit()) {
                 return completedFuture(local.value());
@@ -72,30 +69,49 @@ public final class SharedCache {
 
     /** Returns the value of a key, or a miss. It waits for nobody's load, and nobody waits for the caller's. */
     public CompletableFuture<Lookup> peek(Request request, String key, Executor executor) {
+        Check unsent = checkForGet(request, key);
+        if (unsent != null) {
+            return fetch(key, unsent, executor);
+        }
         Check check = caches.checks.of(request);
-        return after(check, executor, () -> {
+        return after(request.ready(check), executor, () -> {
             if (!check.hasSucceeded()) {
                 return completedFuture(Lookup.FAILED);
             }
             Lookup local = decode(entries.find(key, check));
-            if (local != Lookup.MISS) {
-                return completedFuture(local);
-            }
-            return fetch(key, null, false).thenApplyAsync(fetched -> use(key, fetched), executor);
+            return local == Lookup.MISS ? fetch(key, check, executor) : completedFuture(local);
         });
     }
 
-    private Lookup use(String key, Fetched fetched) {
+    /** Returns the check that the get of a key has to carry, or null unless the read needs both. */
+    private Check checkForGet(Request request, String key) {
+        return caches.checks.covers(request) || entries.has(key) ? null : caches.checks.forGet(request);
+    }
+
+    private CompletableFuture<Lookup> fetch(String key, Check check, Executor executor) {
+        return caches.gets
+                .fetch(this, key, check, null, false)
+                .thenApplyAsync(
+                        fetched -> {
+                            Lookup found = read(fetched);
+                            if (found.isHit()) {
+                                entries.keep(key, fetched.entry);
+                            }
+                            return found;
+                        },
+                        executor);
+    }
+
+    /** Decodes what an owner has returned. */
+    Lookup read(Fetched fetched) {
         if (fetched == Fetched.FAILED) {
             return Lookup.FAILED;
         }
         Lookup found = decode(fetched.entry);
-        if (found.isHit()) {
-            entries.keep(key, fetched.entry);
-        } else if (fetched.isPrivate) {
-            return found.isUnreadable() ? Lookup.PRIVATE_UNREADABLE : Lookup.PRIVATE_MISS;
+        if (found.isHit() || !fetched.isPrivate) {
+            return found;
         }
-        return found;
+        return found.isUnreadable() ? Lookup.PRIVATE_UNREADABLE : Lookup.PRIVATE_MISS;
     }
 
     /**
@@ -105,7 +121,7 @@ public final class SharedCache {
     public CompletableFuture<Lookup> peekWithheld(
             Request request, String key, Value value, Check since, Executor executor) {
         Check check = caches.checks.of(request);
-        return after(check, executor, () -> {
+        return after(request.ready(check), executor, () -> {
             Entry entry = newEntry(key, value, since.purges, since.epoch);
             boolean valid = check.hasSucceeded() && !value.isExpired() && entries.isValid(entry);
             return completedFuture(decode(valid ? entry : null));
@@ -116,49 +132,42 @@ public final class SharedCache {
     public CompletableFuture<Lookup> skip(Request request, Executor executor) {
         Check check = caches.checks.of(request);
         return after(
-                check, executor, () -> completedFuture(check.hasSucceeded() ? Lookup.PRIVATE_MISS : Lookup.FAILED));
+                request.ready(check),
+                executor,
+                () -> completedFuture(check.hasSucceeded() ? Lookup.PRIVATE_MISS : Lookup.FAILED));
     }
 
-    private static <T> CompletableFuture<T> after(Check check, Executor executor, Supplier<CompletableFuture<T>> read) {
-        return check.done.isDone() ? read.get() : check.done.thenComposeAsync(ignored -> read.get(), executor);
+    private static <T> CompletableFuture<T> after(
+            CompletableFuture<Void> ready, Executor executor, Supplier<CompletableFuture<T>> read) {
+        return ready.isDone() ? read.get() : ready.thenComposeAsync(ignored -> read.get(), executor);
     }
 
     /**
      * Caches the result of a load, unless the key has been invalidated since the request's first check. "miss" is what
-     * {@link #peek} has returned for that very key, or else {@link Lookup#PRIVATE_MISS}. The future never fails. It waits
+     * {@link #peek} has returned for that very key. After a private miss, it does nothing. The future never fails. It waits
      * briefly for the owner, so that the next request, on any server, usually finds the value.
      */
     public CompletableFuture<Void> fill(Request request, String key, Value value, Lookup miss) {
         Check since = request.firstCheck();
         Entry entry = newEntry(key, value, miss.isPrivate ? null : since.purges, since.epoch);
         entries.keep(key, entry);
-        CompletableFuture<Void> sent = sendFill(key, value, since);
-        if (!value.isTooLarge() && !miss.isUnreadable()) {
-            // Several processes may have loaded unequal values. Each gets the one that the owner has kept.
-            sent = sent.thenRun(() -> entries.drop(key, entry));
-        }
-        return miss == Lookup.FAILED ? completedFuture(null) : caches.calls.awaitBriefly(sent);
+        return caches.calls.awaitBriefly(sendFill(key, value, entry, since, miss));
     }
 
-    /** Reports the result of a load. Without a value, it tells the owner to let the waiting processes load. */
-    CompletableFuture<Void> sendFill(String key, Value value, Check since) {
-        Purges purges = caches.checks.purges;
-        if (!since.hasSucceeded() || since.purges != purges) {
-            return completedFuture(null);
+    /**
+     * Reports a load. The value and the entry are null if it has failed. If another process's load has ended first, this
+     * one drops its entry, and so gets the owner's value next. It keeps the entry if it cannot decode that value, since it
+     * would load at each read.
+     */
+    CompletableFuture<Void> sendFill(String key, Value value, Entry entry, Check since, Lookup miss) {
+        if (miss.isPrivate) {
+            return completedFuture(null); // a write without a purge may have overtaken the load
         }
-        Map<String, Object> body = header(purges, since);
-        body.put("items", List.of(item(key, value)));
-        CompletableFuture<Void> sent = caches.calls.fill(body);
-        String scope = scopes.ofKey(key);
-        CompletableFuture<Void> all = fills.merge(scope, sent, CompletableFuture::allOf);
-        all.thenRun(() -> fills.remove(scope, all));
-        return sent;
-    }
-
-    /** Waits for this process's fills of some keys. Otherwise an add could miss the value that has just been loaded. */
-    CompletableFuture<Void> afterFills(List<String> keyScopes) {
-        return CompletableFuture.allOf(
-                keyScopes.stream().map(fills::get).filter(Objects::nonNull).toArray(CompletableFuture[]::new));
+        return caches.fills.send(this, key, value, since).thenAccept(conflicts -> {
+            if (conflicts && entry != null && !miss.isUnreadable()) {
+                entries.drop(key, entry);
+            }
+        });
     }
 
     /** Notes that {@link #peek} has missed, so that the request's next {@link #set} of that key may be a load. */
@@ -204,8 +213,9 @@ public final class SharedCache {
             return delete(request, List.of(key))
                     .thenCompose(ignored -> CompletableFuture.failedFuture(sizeError(value)));
         }
-        return new Write(this, request, op, since)
-                .run(List.of(item(key, value)))
+        boolean mayBeLoad = since != null && !value.followsClear;
+        return caches.writes
+                .run(this, request, op, since, List.of(item(key, value, mayBeLoad)))
                 .whenComplete((stored, error) -> forget(key));
     }
 
@@ -236,35 +246,43 @@ public final class SharedCache {
     }
 
     private CompletableFuture<Boolean> delete(Request request, Op op, List<String> keys) {
-        TraceContext trace = caches.tracing.current();
-        CompletableFuture<Boolean> deleted = completedFuture(false);
-        for (int start = 0; start < keys.size(); start += Write.MAX_ITEMS) {
-            List<Map<String, Object>> items =
-                    keys.subList(start, Math.min(start + Write.MAX_ITEMS, keys.size())).stream()
-                            .map(key -> item(key, null))
-                            .collect(Collectors.toList());
-            deleted = deleted.thenCompose(earlier -> trace.call(() -> new Write(this, request, op, null))
-                    .run(items)
-                    .thenApply(latest -> earlier || latest));
+        if (keys.isEmpty()) {
+            return completedFuture(false);
         }
-        return deleted.whenComplete((ignored, error) -> {
-            keys.forEach(this::forget);
-            if (error != null && keys.size() > Write.MAX_ITEMS) { // the later batches have not been sent
-                retryAsInvalidation(keys.stream().map(scopes::ofKey).collect(Collectors.toList()));
-            }
-        });
+        List<Item<Writes.Result>> items = keys.stream()
+                .map(key -> new Item<Writes.Result>(scopes.ofKey(key)))
+                .collect(Collectors.toList());
+        return caches.writes
+                .run(this, request, op, null, items)
+                .whenComplete((ignored, error) -> keys.forEach(this::forget));
     }
 
     /** Removes all keys on all servers. */
     public CompletableFuture<Void> invalidateAll(Request request) {
-        List<String> all = List.of(scopes.all);
-        return caches.invalidations.send(all).whenComplete((ignored, error) -> {
-            if (error != null) {
-                retryAsInvalidation(all);
-            }
-            caches.checks.expire();
-            request.cleared(scopes.all);
-        });
+        return invalidate(request, List.of(scopes.all), true);
+    }
+
+    /** Removes written values, each named by its {@link Value#tag}. It spares what has replaced one of them since. */
+    public CompletableFuture<Void> revoke(Request request, List<String> tags) {
+        return tags.isEmpty() ? completedFuture(null) : invalidate(request, tags, false);
+    }
+
+    CompletableFuture<Void> invalidate(Request request, List<String> purged, boolean clears) {
+        int renewals = request.renewals();
+        return caches.invalidations
+                .send(scopes.all, purged)
+                .whenComplete((check, error) -> {
+                    if (error != null) {
+                        retryAsInvalidation(purged);
+                        caches.checks.expire();
+                    }
+                    if (clears) {
+                        request.cleared(scopes.all, check, renewals);
+                    } else {
+                        request.wrote(scopes.all, List.of(), check, renewals);
+                    }
+                })
+                .thenApply(check -> null);
     }
 
     void retryAsInvalidation(List<String> failed) {
@@ -281,61 +299,41 @@ public final class SharedCache {
         return entries.evictions.sum();
     }
 
-    /** Asks the key's owner. With "since", which may be null, the owner makes other processes wait for the load. */
-    CompletableFuture<Fetched> fetch(String key, Check since, boolean wait) {
-        Purges purges = caches.checks.purges;
-        List<String> all = new ArrayList<>(scopesOf(key));
-        Map<String, Object> body = header(purges, since);
-        body.put("version", 2);
-        body.put("keys", List.of(all.get(1)));
-        return caches.calls
-                .get(body, wait)
-                .thenApply(item -> {
-                    boolean isPrivate = Boolean.TRUE.equals(item.get("private"));
-                    if (!"hit".equals(item.get("status"))) {
-                        return new Fetched(null, "pending".equals(item.get("status")), isPrivate);
-                    }
-                    ((List<?>) item.getOrDefault("tags", List.of())).forEach(tag -> all.add((String) tag));
-                    if (!entries.mayUse(all, purges)) {
-                        return Fetched.FAILED;
-                    }
-                    // An integer, which only other clients store, has no bytes and so does not decode.
-                    byte[] bytes = Base64.getDecoder().decode((String) item.getOrDefault("value", ""));
-                    long epoch = ((Number) item.getOrDefault("epoch", 0)).longValue();
-                    long millisLeft = ((Number) item.get("ttlMs")).longValue();
-                    var entry = new Entry(bytes, all, isPrivate ? null : purges, epoch, millisLeft);
-                    return new Fetched(entry, false, isPrivate);
-                })
-                .exceptionally(error -> Fetched.FAILED);
+    /** Returns an item of a fill or a put. The value may be null. */
+    <R> Item<R> item(String key, Value value, boolean mayBeLoad) {
+        return new Item<>(scopes.ofKey(key), value, value == null ? List.of() : tagsOf(value, mayBeLoad));
     }
 
-    /** Returns an item of a fill or a put. The value may be null. If it is too large, the owner gets its digest. */
-    private Map<String, Object> item(String key, Value value) {
-        var item = new HashMap<String, Object>(Map.of("key", scopes.ofKey(key)));
-        if (value != null) {
-            byte[] bytes = value.isTooLarge() ? Sha256.of(value.bytes) : value.bytes;
-            item.put(
-                    value.isTooLarge() ? "digest" : "value", Base64.getEncoder().encodeToString(bytes));
-            item.put("tags", value.alias == null ? List.of() : List.of(scopes.ofKey(value.alias)));
-            item.put("ttlMs", value.millisLeft());
+    private List<String> tagsOf(Value value, boolean mayBeLoad) {
+        var tags = new ArrayList<String>(2);
+        value.aliases.forEach(alias -> tags.add(scopes.ofKey(alias)));
+        if (mayBeLoad) {
+            tags.add(scopes.loaded);
         }
-        return item;
+        if (value.tag != null) {
+            tags.add(value.tag);
+        }
+        return tags;
     }
 
     /** Returns the common fields of a get, a fill and a put. "since" may be null. */
     Map<String, Object> header(Purges purges, Check since) {
         Map<String, Object> body = purges.position();
         body.put("cache", name);
-        if (since != null && since.purges == purges) {
+        if (since != null && since.isIn(purges)) {
             body.put("since", since.epoch);
         }
         return body;
     }
 
     Entry newEntry(String key, Value value, Purges purges, long epoch) {
-        List<String> all =
-                value.alias == null ? scopesOf(key) : List.of(scopes.all, scopes.ofKey(key), scopes.ofKey(value.alias));
-        return new Entry(value.bytes, all, purges, epoch, value.millisLeft());
+        return new Entry(value.bytes, scopesOf(key, value, true), purges, epoch, value.millisLeft());
+    }
+
+    List<String> scopesOf(String key, Value value, boolean mayBeLoad) {
+        var all = new ArrayList<>(scopesOf(key));
+        all.addAll(tagsOf(value, mayBeLoad));
+        return List.copyOf(all);
     }
 
     List<String> scopesOf(String key) {

@@ -4,13 +4,12 @@
  * may change in any release.
  *
  * <ul>
- *   <li>{@code Checks} asks a node, once for each request, what has been invalidated. {@code Purges} remembers the
- *       responses.
+ *   <li>{@code Checks} asks a node, once for each request, what has been invalidated, unless another call has a
+ *       {@code CarriedCheck}. {@code Purges} remembers the responses.
  *   <li>{@code SharedCache} serves the values that are still valid. On a miss, it starts a {@code Flight}, which asks
  *       the key's owner, and runs the application's load function unless the owner has the value.
- *   <li>A {@code Write} sets, adds or deletes keys at their owners. {@code Invalidations} retries what has failed.
- *   <li>{@code Calls} has the threads that call the nodes, so that no method blocks. A caller that wants to block uses
- *       {@code Blocking}.
+ *   <li>{@code Gets}, {@code Fills}, {@code Writes} and {@code Invalidations} make the other calls. Each has a {@code
+ *       Batcher} with a few threads, so that no method blocks. A caller that wants to block uses {@code Blocking}.
  * </ul>
  */
 package klatch.cache;

@@ -5,6 +5,7 @@ import java.net.InetAddress;
 import java.util.List;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.LongAdder;
+import java.util.function.Supplier;
 import java.util.stream.Collectors;
 
 /** Sends calls to a cluster, as docs/contributing/clients.md specifies. It is thread-safe. */
@@ -26,6 +27,11 @@ public class Client implements ClientHealth, AutoCloseable {
 
     /** Finds the trace that a call continues. The integration starts it, with the application's class loader. */
     public final Tracing tracing;
+    /**
+     * Creates the hook of a request whose session is read before the caches' filter runs. It is null until the
+     * application's caches have used this client.
+     */
+    public volatile Supplier<CacheHook> cacheHooks;
 
     final Background background = new Background();
     final Addresses addresses;

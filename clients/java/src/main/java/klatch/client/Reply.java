@@ -18,6 +18,9 @@ import org.apache.hc.core5.http.Header;
 
 /** A response of klatch. Its JSON consists of Map, List, String, BigDecimal, Boolean and null. */
 public final class Reply {
+    /** The header of a carried check, in a call and in its response. */
+    public static final String CACHE_CHECK = "Klatch-Cache-Check";
+
     private static final TypeAdapter<Object> JSON = new GsonBuilder()
             .setObjectToNumberStrategy(ToNumberPolicy.BIG_DECIMAL)
             .create()
@@ -34,6 +37,7 @@ public final class Reply {
     private final String receipt;
     private final String etag;
     private final String turn;
+    private final String cacheCheck;
     private final Map<String, Object> json;
     /** Whether the status is 2xx, but the body is not klatch's JSON, as with a proxy's maintenance page. */
     private final boolean lacksJson;
@@ -47,6 +51,7 @@ public final class Reply {
         proof = header(response, "Klatch-Proof");
         etag = header(response, "ETag");
         turn = header(response, "Klatch-Turn");
+        cacheCheck = header(response, CACHE_CHECK);
         receipt = header(response, "Klatch-Receipt");
         byte[] body = response.getEntity() == null
                 ? new byte[0]
@@ -69,6 +74,7 @@ public final class Reply {
         receipt = null;
         etag = null;
         turn = null;
+        cacheCheck = null;
         lacksJson = false;
         trailer = ByteBuffer.allocate(0);
     }
@@ -125,6 +131,10 @@ public final class Reply {
 
     public String turn() {
         return turn;
+    }
+
+    public String cacheCheck() {
+        return cacheCheck;
     }
 
     public String receipt() {

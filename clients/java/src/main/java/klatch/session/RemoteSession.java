@@ -76,9 +76,6 @@ public final class RemoteSession {
             return false;
         }
         reply.orThrow();
-        if (takesTurn || onOverdue != null) {
-            request.checkCachesAgain();
-        }
         if (onOverdue != null) {
             lock = new ClusterLock(engine, credentials, key, reply, onOverdue);
         }
@@ -92,12 +89,12 @@ public final class RemoteSession {
     private Reply read(Key key, long after, long cached, boolean takesTurn) {
         Call call = request.isRequest() ? callTo(key, "GET", "") : inspection(key, "");
         call.header("If-None-Match", cached == 0 ? null : "\"" + cached + "\"").after(after);
-        return takesTurn ? readInTurn(call) : send(call);
+        return takesTurn ? readInTurn(call) : request.sendWithCheck(call, false, this::send);
     }
 
     private Reply readInTurn(Call call) {
         Turn turn = request.turn;
-        Reply first = send(turn.name(call));
+        Reply first = request.sendWithCheck(turn.name(call), true, this::send);
         turn.update(first);
         if (isMissing(first)) {
             turn.giveBack();
@@ -164,7 +161,6 @@ public final class RemoteSession {
         boolean denied = reply.isLocked() || reply.isGone() || reply.status() == 409;
         if (!denied) {
             lock = new ClusterLock(engine, credentials, key, reply.orThrow(), onOverdue);
-            request.checkCachesAgain();
         }
         return reply;
     }
@@ -172,12 +168,16 @@ public final class RemoteSession {
     private Reply requestLock(Key key, long after) {
         Call call = ClusterLock.acquisition(key).after(after);
         if (!request.limitsWaiting()) {
-            return send(call);
+            return sendForLock(call);
         }
-        Reply reply = send(call.withoutWaiting());
+        Reply reply = sendForLock(call.withoutWaiting());
         return reply.isLocked()
-                ? request.await(() -> send(ClusterLock.acquisition(key).after(after)), reply)
+                ? request.await(() -> sendForLock(ClusterLock.acquisition(key).after(after)), reply)
                 : reply;
+    }
+
+    private Reply sendForLock(Call call) {
+        return request.sendWithCheck(call, true, this::send);
     }
 
     /** Reports whether the request has taken the lock, and not released it. It may have lost the lock since. */

@@ -90,7 +90,7 @@ final class Turn {
      */
     Reply await(Call load, Reply first) {
         load.header(HEADER, "wait").header("Klatch-Proof", first.proof()).header("If-None-Match", first.etag());
-        Reply second = request.awaitTurn(() -> engine.client().awaitTurn(load));
+        Reply second = request.awaitTurn(() -> request.sendWithCheck(load, true, engine.client()::awaitTurn));
         if (second == null) {
             return first;
         }

@@ -1,6 +1,9 @@
 package klatch.session;
 
+import java.util.function.Function;
 import java.util.function.Supplier;
+import klatch.client.CacheHook;
+import klatch.client.Call;
 import klatch.client.Reply;
 import klatch.client.Snapshot;
 
@@ -9,9 +12,6 @@ import klatch.client.Snapshot;
  * for work outside the session's own requests, as when a job or an administrator changes the session.
  */
 public class WebRequest {
-    /** The request attribute in which a cache puts a Runnable for {@link #checkCachesAgain}. */
-    public static final String CACHE_HOOK = "klatch.cache.checkAgain";
-
     public final Credentials credentials = new Credentials();
 
     final Turn turn = new Turn(this);
@@ -31,12 +31,17 @@ public class WebRequest {
         return null;
     }
 
-    /** Lets the request see what the previous holder of its session's lock or turn has written to a cache. */
-    final void checkCachesAgain() {
-        Object hook = attribute(CACHE_HOOK);
-        if (hook instanceof Runnable) {
+    /** Sends a call that reads the session, and lets it carry the check of the application's caches. */
+    final Reply sendWithCheck(Call call, boolean locks, Function<Call, Reply> sender) {
+        Object hook = attribute(CacheHook.ATTRIBUTE);
+        if (hook instanceof CacheHook) {
+            return ((CacheHook) hook).send(call, locks, sender);
+        }
+        Reply reply = sender.apply(call);
+        if (hook instanceof Runnable && locks && CacheHook.isGrant(reply)) {
             ((Runnable) hook).run();
         }
+        return reply;
     }
 
     public final boolean isRequest() {

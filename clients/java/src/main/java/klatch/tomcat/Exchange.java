@@ -15,6 +15,7 @@ import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Supplier;
+import klatch.client.CacheHook;
 import klatch.client.KlatchException;
 import klatch.client.Reply;
 import klatch.client.Snapshot;
@@ -135,6 +136,10 @@ final class Exchange extends WebRequest implements AsyncListener {
             manager.runInApplication(() ->
                     showCookies(manager.rememberCookies.removeFrom(request.getCookies(), request.getServletContext())));
             return true;
+        }
+        Supplier<CacheHook> cacheHooks = manager.client.cacheHooks;
+        if (cacheHooks != null) {
+            request.getCoyoteRequest().setAttribute(CacheHook.ATTRIBUTE, cacheHooks.get());
         }
         long refusalsBefore = manager.lockWaiters.refusals();
         try {

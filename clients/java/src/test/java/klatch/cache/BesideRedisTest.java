@@ -6,6 +6,8 @@ import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertNotNull;
 import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import jakarta.servlet.Filter;
 import jakarta.servlet.http.HttpServletRequest;
@@ -16,14 +18,22 @@ import java.net.http.HttpRequest;
 import java.net.http.HttpRequest.BodyPublishers;
 import java.net.http.HttpResponse.BodyHandlers;
 import java.time.Duration;
+import java.util.Collections;
 import java.util.EnumMap;
+import java.util.LinkedHashMap;
+import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.UUID;
+import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Consumer;
+import java.util.function.Function;
 import java.util.function.Supplier;
+import java.util.stream.Stream;
 import klatch.servlet.SessionLock;
+import klatch.spring.cache.CacheJobs;
 import klatch.spring.cache.CacheSerializer;
 import klatch.spring.cache.TtlFunction;
 import klatch.spring.session.ReactiveSessionLock;
@@ -33,14 +43,19 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.EnumSource;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnProperty;
 import org.springframework.boot.web.servlet.FilterRegistrationBean;
 import org.springframework.cache.Cache;
 import org.springframework.cache.annotation.CacheEvict;
+import org.springframework.cache.annotation.CachePut;
 import org.springframework.cache.annotation.Cacheable;
+import org.springframework.cache.interceptor.SimpleKey;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Import;
+import org.springframework.core.NestedExceptionUtils;
 import org.springframework.core.Ordered;
+import org.springframework.data.domain.Limit;
 import org.springframework.data.domain.PageRequest;
 import org.springframework.data.domain.Pageable;
 import org.springframework.data.domain.Sort;
@@ -98,10 +113,14 @@ class BesideRedisTest extends RedisFixture {
             work.run();
         }
 
-        /** The annotation only makes the steps one request. */
-        @CacheEvict(cacheNames = "prices", condition = "false")
-        public void inRequest(Runnable steps) {
-            steps.run();
+        @Transactional(propagation = Propagation.NESTED)
+        public void afterSavepoint(Runnable work) {
+            work.run();
+        }
+
+        @CachePut(cacheNames = "prices", key = "#p0")
+        public Object put(String key, Object value) {
+            return value;
         }
     }
 
@@ -144,7 +163,7 @@ class BesideRedisTest extends RedisFixture {
     void lastPutOfAFlagWins(Store store) {
         a(store).put(key, "on");
         b(store).put(key, "off");
-        prices(store).inRequest(() -> {
+        CacheJobs.job(() -> {
             assertNull(a(store).get("other" + key));
             a(store).put(key, "on");
         });
@@ -155,7 +174,7 @@ class BesideRedisTest extends RedisFixture {
     @ParameterizedTest
     @EnumSource
     void putAfterAMissReplacesWhatAnotherServerHasLoaded(Store store) {
-        prices(store).inRequest(() -> {
+        CacheJobs.job(() -> {
             assertNull(a(store).get(key));
             b(store).get(key, () -> "old");
             a(store).put(key, "new");
@@ -179,6 +198,99 @@ class BesideRedisTest extends RedisFixture {
             }
         });
         assertEquals("new", prices.get(key, () -> "new"));
+    }
+
+    /** Runs steps in a transaction, or after a savepoint, and rolls them back. */
+    private static void rollBack(Consumer<Runnable> transaction, Runnable steps) {
+        assertThrows(
+                CancellationException.class,
+                () -> transaction.accept(() -> {
+                    steps.run();
+                    throw new CancellationException();
+                }));
+    }
+
+    /** Runs steps outside the caller's transaction. */
+    private static void elsewhere(Runnable steps) {
+        CompletableFuture.runAsync(steps).join();
+    }
+
+    private List<Object> values(Store store, String... prefixes) {
+        return Stream.of(prefixes)
+                .map(prefix -> b(store).get(prefix + key, Object.class))
+                .toList();
+    }
+
+    @ParameterizedTest
+    @CsvSource({"REDIS,true", "KLATCH,true", "KLATCH,false"})
+    void rollbackToASavepointSparesWhatCameBefore(Store store, boolean hasEarlierSteps) {
+        Prices prices = prices(store);
+        Consumer<String> steps = when -> {
+            a(store).put("put" + when + key, when);
+            a(store).putIfAbsent("lock" + when + key, when);
+            prices.put("annotated" + when + key, when);
+            prices.get("loaded" + when + key, () -> when);
+        };
+        prices.inTransaction(() -> {
+            if (hasEarlierSteps) {
+                steps.accept("Before");
+                prices.afterSavepoint(() -> steps.accept("Released"));
+            }
+            rollBack(prices::afterSavepoint, () -> {
+                steps.accept("Undone");
+                prices.afterSavepoint(() -> steps.accept("Nested"));
+            });
+            steps.accept("After");
+        });
+        for (String when : List.of("Before", "Released", "Undone", "Nested", "After")) {
+            // Redis knows no transactions, and so also keeps what was rolled back.
+            boolean isKept = store == Store.REDIS
+                    || "After".equals(when)
+                    || (hasEarlierSteps && when.matches("Before|Released"));
+            assertEquals(
+                    Collections.nCopies(4, isKept ? when : null),
+                    values(store, "put" + when, "lock" + when, "annotated" + when, "loaded" + when));
+        }
+    }
+
+    @ParameterizedTest
+    @EnumSource
+    void rollbackSparesWhatOthersHaveWrittenSince(Store store) {
+        rollBack(prices(store)::inTransaction, () -> {
+            for (String prefix : List.of("put", "equal", "annotated")) {
+                a(store).put(prefix + key, "mine");
+            }
+            assertNull(a(store).putIfAbsent("lock" + key, "mine"));
+            elsewhere(() -> {
+                b(store).put("put" + key, "theirs");
+                b(store).put("equal" + key, "mine");
+                prices(store).put("annotated" + key, "theirs");
+                b(store).evict("lock" + key);
+                assertNull(b(store).putIfAbsent("lock" + key, "theirs"));
+            });
+        });
+        assertEquals(List.of("theirs", "mine", "theirs", "theirs"), values(store, "put", "equal", "annotated", "lock"));
+    }
+
+    @ParameterizedTest
+    @EnumSource
+    void putsAfterAClearOutlastTheCommit(Store store) {
+        Prices prices = prices(store);
+        prices.inTransaction(() -> {
+            a(store).put("earlier" + key, "mine");
+            a(store).clear();
+            a(store).put("put" + key, "mine");
+            assertNull(a(store).putIfAbsent("lock" + key, "mine"));
+            prices.put("annotated" + key, "mine");
+            CacheJobs.job(() -> {
+                assertNull(a(store).get("missed" + key));
+                a(store).put("missed" + key, "mine");
+            });
+            elsewhere(() -> prices.get("loaded" + key, () -> "old row"));
+        });
+        assertEquals(Collections.nCopies(4, "mine"), values(store, "put", "lock", "annotated", "missed"));
+        assertNull(b(store).get("earlier" + key));
+        assertEquals(store == Store.REDIS ? "old row" : "new row", prices.get("loaded" + key, () -> "new row"));
     }
 
     @ParameterizedTest
@@ -242,6 +354,71 @@ class BesideRedisTest extends RedisFixture {
 
     @ParameterizedTest
     @EnumSource
+    void orderOfALinkedSetOrMapCounts(Store store) {
+        Function<List<String>, List<Object>> keysOf = columns -> {
+            var sort = new LinkedHashMap<String, String>();
+            columns.forEach(column -> sort.put(column, "asc"));
+            return List.of(new LinkedHashSet<>(columns), sort, new SimpleKey(1, sort));
+        };
+        List<List<String>> orders = List.of(List.of("a" + key, "b"), List.of("b", "a" + key));
+        for (List<String> order : orders) {
+            keysOf.apply(order)
+                    .forEach(each -> assertEquals(order, prices(store).get(each, () -> order)));
+        }
+        if (store == Store.KLATCH) { // an eviction reaches each key that equals its own
+            for (List<String> evicted : orders) {
+                orders.forEach(order ->
+                        keysOf.apply(order).forEach(each -> prices(store).get(each, () -> order)));
+                keysOf.apply(evicted).forEach(b(store)::evict);
+                orders.forEach(order -> keysOf.apply(order).forEach(each -> assertNull(a(store).get(each))));
+            }
+        }
+    }
+
+    @ParameterizedTest
+    @EnumSource
+    void keysWithTheSameTextEvictEachOther(Store store) {
+        List<List<Object>> pairs = List.of(
+                List.of(key + ",4", List.of(key, 4)),
+                List.of(key, List.of(key)),
+                List.of(List.of("z", key), new LinkedHashSet<>(List.of("z", key))),
+                List.of(Map.of(key, 1), "{" + key + "=1}"));
+        for (List<Object> pair : pairs) {
+            for (int stored = 0; stored < 2; stored++) {
+                a(store).put(pair.get(stored), "old");
+                b(store).evict(pair.get(1 - stored));
+                assertNull(a(store).get(pair.get(stored)), pair.toString());
+            }
+        }
+    }
+
+    /** Redis takes such keys too, but gives all limits one value. */
+    @Test
+    void limitIsPartOfAKey() {
+        Store store = Store.KLATCH;
+        a(store).put(new SimpleKey(key, Limit.of(5)), "five");
+        assertNull(b(store).get(new SimpleKey(key, Limit.of(6))));
+        assertNull(b(store).get(new SimpleKey(key, Limit.unlimited())));
+        assertEquals("five", b(store).get(new SimpleKey(key, Limit.of(5)), String.class));
+    }
+
+    static class Tenants {
+        @Bean
+        RedisCacheConfiguration prefixes() {
+            return RedisCacheConfiguration.defaultCacheConfig().computePrefixWith(name -> "tenant::" + name);
+        }
+    }
+
+    @Test
+    void configurationOfRedisIsNotIgnoredSilently() {
+        var error = assertThrows(
+                RuntimeException.class, () -> start(Store.KLATCH, Tenants.class).close());
+        String report = NestedExceptionUtils.getMostSpecificCause(error).getMessage();
+        assertTrue(report.contains("The bean prefixes is a RedisCacheConfiguration"), report);
+    }
+
+    @ParameterizedTest
+    @EnumSource
     void methodMayReachItsOwnKeyAgain(Store store) {
         assertEquals("inner", prices(store).getOnce(key, () -> prices(store).getOnce(key, () -> "inner")));
     }
@@ -255,6 +432,7 @@ class BesideRedisTest extends RedisFixture {
         private final GenericJackson2JsonRedisSerializer json = new GenericJackson2JsonRedisSerializer();
 
         @Bean
+        @ConditionalOnProperty(name = "klatch.cache.enabled", havingValue = "false")
         RedisCacheConfiguration redis() {
             return RedisCacheConfiguration.defaultCacheConfig()
                     .serializeValuesWith(SerializationPair.fromSerializer(json))
@@ -434,8 +612,10 @@ class BesideRedisTest extends RedisFixture {
                     .cookieHandler(new CookieManager())
                     .build();
             send(browser, server, "GET", "/login");
-            // The first clicks are slow, and so would check again in any case.
-            for (int i = 0; i < 10; i++) {
+            if (store == Store.KLATCH) {
+                SharedCacheFixture.outlastAll(caches(server));
+            }
+            for (int i = 0; i < 4; i++) {
                 boolean inTurn = springSession && i % 2 == 1; // Tomcat's manager takes the turn before any filter
                 Credits.account = key + i;
                 for (int reads = 0; reads < 2; reads++) {

@@ -1,6 +1,5 @@
 package klatch.cache;
 
-import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.util.concurrent.CompletableFuture.completedFuture;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
@@ -16,224 +15,23 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
-import java.util.Collections;
 import java.util.List;
 import java.util.Map;
-import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicInteger;
-import java.util.function.BooleanSupplier;
-import java.util.function.Consumer;
 import java.util.function.Supplier;
 import java.util.stream.IntStream;
-import klatch.client.Call;
-import klatch.client.Client;
-import klatch.client.ClientSettings;
 import klatch.client.KlatchException;
-import klatch.client.Reply;
-import org.junit.jupiter.api.AfterAll;
-import org.junit.jupiter.api.AfterEach;
-import org.junit.jupiter.api.BeforeAll;
-import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.Timeout;
-import org.junit.jupiter.api.Timeout.ThreadMode;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
+import org.junit.jupiter.params.provider.ValueSource;
 
-/** Runs two processes of an application, each with its own connection to one real node. */
-@Tag("any-tomcat")
-@Timeout(value = 60, threadMode = ThreadMode.SEPARATE_THREAD)
-class SharedCacheTest {
-    private static final String NOT_CACHED = "not cached";
-    private static TestNode node;
-
-    private final String application = UUID.randomUUID().toString();
-    private final List<App> apps = new ArrayList<>();
-    private final App a = new App("1");
-    private final App b = new App("1");
-
-    /** One process. It reads only the values of its own build. */
-    private final class App implements Codec {
-        final String build;
-        final List<String> calls = new CopyOnWriteArrayList<>();
-        final List<String> lines = new CopyOnWriteArrayList<>();
-        final Caches caches;
-        final SharedCache cache;
-        volatile Client client;
-        volatile Duration ttl = Duration.ofMinutes(10);
-        /** These get the name of each call, and may throw or block. */
-        volatile Consumer<String> beforeCall = name -> {};
-
-        volatile Consumer<String> afterCall = name -> {};
-
-        App(String build) {
-            this.build = build;
-            connect(node);
-            caches = new Caches(application, () -> client, (level, line, cause) -> lines.add(line));
-            cache = caches.create("test", 8 << 20, this);
-            apps.add(this);
-        }
-
-        void connect(TestNode target) {
-            if (client != null) {
-                client.close();
-            }
-            var settings = new ClientSettings();
-            settings.nodes = target.url;
-            client = new Client(settings, (level, line, cause) -> {}) {
-                @Override
-                public Reply send(Call call) {
-                    String name = call.toString().replaceAll(".*/", "");
-                    beforeCall.accept(name);
-                    Reply reply = super.send(call);
-                    calls.add(name);
-                    afterCall.accept(name);
-                    return reply;
-                }
-            };
-        }
-
-        Value encode(Object value) {
-            return new Value((build + (value == null ? "" : "=" + value)).getBytes(UTF_8), ttl, null);
-        }
-
-        @Override
-        public Object decode(byte[] bytes) throws IOException {
-            String text = new String(bytes, UTF_8);
-            if (!text.startsWith(build)) {
-                throw new IOException("another build");
-            }
-            return text.equals(build) ? null : text.substring(2);
-        }
-
-        CompletableFuture<Object> start(String key, Supplier<CompletableFuture<?>> load) {
-            return start(new Request(), key, load);
-        }
-
-        CompletableFuture<Object> start(Request request, String key, Supplier<CompletableFuture<?>> load) {
-            return cache.get(request, key, load, this::encode, Runnable::run);
-        }
-
-        Object read(SharedCache from, Request request, String key, Supplier<Object> load) {
-            return Blocking.run(
-                    executor -> from.get(request, key, () -> completedFuture(load.get()), this::encode, executor));
-        }
-
-        /** Returns the cached value, or else loads the given one. */
-        Object get(String key, String loaded) {
-            return get(new Request(), key, loaded);
-        }
-
-        Object get(Request request, String key, String loaded) {
-            return read(cache, request, key, () -> loaded);
-        }
-
-        Lookup peek(Request request, String key) {
-            return Blocking.run(executor -> cache.peek(request, key, executor));
-        }
-
-        /** Does what a framework without a load function does. */
-        Object getOrPut(String key, String loaded) {
-            var request = new Request();
-            Lookup found = peek(request, key);
-            if (found.isHit()) {
-                return found.value();
-            }
-            cache.fill(request, key, encode(loaded), found).join();
-            cache.afterFills(List.of(cache.scopes.ofKey(key))).join();
-            return loaded;
-        }
-
-        void invalidate(String... keys) {
-            Blocking.join(cache.delete(new Request(), List.of(keys)));
-        }
-
-        boolean set(String key, String value) {
-            return Blocking.join(cache.set(new Request(), key, encode(value)));
-        }
-
-        /** Returns a request that has missed a key, and may go on to set it. */
-        Request miss(Request request, String key) {
-            Lookup found = peek(request, key);
-            assertFalse(found.isHit());
-            cache.missed(request, key, found);
-            return request;
-        }
-
-        int count(String call) {
-            return Collections.frequency(calls, call);
-        }
-    }
-
-    /** A load function that returns when the test calls {@link #finish}. */
-    private static final class SlowLoad implements Supplier<CompletableFuture<?>> {
-        final CompletableFuture<Object> result = new CompletableFuture<>();
-        final AtomicInteger runs = new AtomicInteger();
-
-        @Override
-        public CompletableFuture<?> get() {
-            runs.incrementAndGet();
-            return result;
-        }
-
-        void awaitStart() {
-            until(() -> runs.get() > 0);
-        }
-
-        void finish(String value) {
-            result.complete(value);
-        }
-    }
-
-    @BeforeAll
-    static void startNode(@TempDir Path directory) throws Exception {
-        node = new TestNode(directory);
-    }
-
-    @AfterAll
-    static void stopNode() {
-        node.close();
-    }
-
-    @AfterEach
-    void closeApps() {
-        for (App app : apps) {
-            app.caches.close();
-            app.client.close();
-        }
-    }
-
-    private static void until(BooleanSupplier condition) {
-        for (int tries = 0; !condition.getAsBoolean(); tries++) {
-            assertTrue(tries < 3_000, "the condition is still false");
-            sleep(10);
-        }
-    }
-
-    private static void sleep(long millis) {
-        new CompletableFuture<>()
-                .completeOnTimeout(null, millis, TimeUnit.MILLISECONDS)
-                .join();
-    }
-
-    /** Lets a check cover its requests for the rest of the test, however slow the machine is. */
-    private static void outlast(Check check) {
-        check.coversUntil = System.nanoTime() + Duration.ofHours(1).toNanos();
-    }
-
-    private static Consumer<String> failing(String names) {
-        return name -> {
-            if (name.matches(names)) {
-                throw new KlatchException(503, "down", null);
-            }
-        };
-    }
-
+/** Tests the reads and writes of a cache, without a framework. */
+class SharedCacheTest extends SharedCacheFixture {
     @Test
     void scopesMatchThoseOfTheOtherClients() throws IOException {
         var table = JsonParser.parseString(Files.readString(Path.of("../testdata/cache-scopes.json")));
@@ -258,7 +56,7 @@ class SharedCacheTest {
             return List.of(a.get(request, "1", "x"), a.get(request, "2", "y"), a.read(other, request, "1", () -> "z"));
         };
         page.get();
-        until(() -> a.count("fill") == 3);
+        a.awaitFills("1", "2");
         // A slow machine can outlast a check, so one of several pages is enough.
         until(() -> {
             a.calls.clear();
@@ -337,7 +135,7 @@ class SharedCacheTest {
         a.get(request, "x", "old");
         assertEquals("old", a.get(request, "x", NOT_CACHED), "only its own request uses it again");
         a.get(request.afterEnd(), "z", "old");
-        until(() -> a.count("fill") == 3);
+        a.awaitFills("x", "y", "z");
         assertEquals("new", a.get("z", "new"));
         assertEquals("new", a.get("x", "new"));
         assertEquals("new", b.get("x", "new"));
@@ -558,6 +356,112 @@ class SharedCacheTest {
         until(() -> a.count("fill") == 1);
         assertEquals(written, a.peek(new Request(), "k").value());
         assertEquals(written, b.peek(new Request(), "k").value());
+    }
+
+    @Test
+    void laterGetAndAddOfTheSameProcessFindTheValueOfAFillInFlight() {
+        var fill = new Hold("fill");
+        a.beforeCall = fill;
+        assertEquals("loaded", a.get("k", "loaded"));
+        a.cache.entries.drop("k"); // as when the process is short of memory
+        Request request = new Request();
+        outlast(a.caches.check(request).join());
+        a.calls.clear();
+        var read = a.cache.peek(request, "k", Runnable::run);
+        var add = a.cache.add(new Request(), "k", a.encode("added"));
+        a.get("other", "value"); // a later call overtakes both
+        assertEquals(List.of("get"), a.calls);
+        fill.release();
+        assertEquals("loaded", read.join().value());
+        assertFalse(add.join());
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void processesAgreeOnTheLoadThatHasEndedFirst(boolean withLoadFunction) {
+        if (withLoadFunction) {
+            assertEquals("slow", a.read(a.cache, new Request(), "k", () -> {
+                b.getOrPut("k", "fast");
+                return "slow";
+            }));
+        } else {
+            var request = new Request();
+            Lookup miss = a.peek(request, "k");
+            b.getOrPut("k", "fast");
+            a.cache.fill(request, "k", a.encode("slow"), miss).join();
+        }
+        until(() -> a.get("k", NOT_CACHED).equals("fast"));
+        b.calls.clear();
+        assertEquals("fast", b.get("k", NOT_CACHED));
+        assertEquals(List.of("check"), b.calls, "the first process keeps its own value");
+    }
+
+    @ParameterizedTest
+    @CsvSource({"kept,true", "cold,true", "kept,false", "cold,false"})
+    void readGoesOnWithoutACallThatIsOverdue(String key, boolean withLoadFunction) {
+        a.getOrPut("kept", "cached");
+        b.getOrPut("cold", "cached");
+        a.caches.calls.maxReadNanos = TimeUnit.MILLISECONDS.toNanos(20);
+        var hang = new Hold(".*");
+        a.beforeCall = hang;
+        var request = new Request();
+        assertEquals(
+                withLoadFunction ? "loaded" : null,
+                withLoadFunction
+                        ? a.get(request, key, "loaded")
+                        : a.peek(request, key).value());
+        hang.release();
+        bePatient(a.caches);
+        until(() -> a.get(key, "loaded").equals("cached"));
+        assertFalse(request.firstCheck().hasSucceeded(), "a late response vouches for an earlier load");
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void loadAfterAFailedGetIsNotShared(boolean withLoadFunction) {
+        a.beforeCall = failing("get");
+        assertEquals("loaded", withLoadFunction ? a.get("k", "loaded") : a.getOrPut("k", "loaded"));
+        a.awaitFills("k");
+        assertEquals(0, a.count("fill"));
+        assertEquals("own", b.get("k", "own"));
+    }
+
+    @Test
+    void loadAfterAPrivateMissIsNotShared() {
+        var request = new Request();
+        a.caches.check(request).join();
+        a.cache.fill(request, "k", a.encode("loaded"), Lookup.PRIVATE_MISS).join();
+        assertEquals(0, a.count("fill"));
+        assertEquals("own", a.get("k", "own"));
+    }
+
+    @Test
+    void processSendsItsFillsBeforeItStops() {
+        var fill = new Hold("fill");
+        a.beforeCall = fill;
+        a.get("k", "loaded");
+        var stop = new Thread(a.caches::close);
+        stop.start();
+        until(() -> stop.getState() == Thread.State.WAITING || !stop.isAlive());
+        assertTrue(stop.isAlive());
+        fill.release();
+        until(() -> !stop.isAlive());
+        assertEquals(1, a.count("fill"));
+    }
+
+    @Test
+    void readsThatWaitForAThreadGoOnTooWhileAllGetsHang() {
+        outlastAll(a.caches);
+        var request = new Request();
+        a.caches.check(request).join();
+        a.caches.calls.maxReadNanos = TimeUnit.MILLISECONDS.toNanos(20);
+        var hang = new Hold("get");
+        a.beforeCall = hang;
+        for (int i = 0; i < 12; i++) {
+            assertSame(Lookup.FAILED, a.peek(request, "k" + i));
+        }
+        assertTrue(hang.held.get() < 12);
+        hang.release();
     }
 
     @Test

@@ -18,6 +18,8 @@ import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.Timeout.ThreadMode;
 import org.junit.jupiter.api.io.TempDir;
+import org.springframework.beans.DirectFieldAccessor;
+import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.boot.SpringBootVersion;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.builder.SpringApplicationBuilder;
@@ -34,6 +36,8 @@ import org.springframework.context.ConfigurableApplicationContext;
 abstract class SpringCacheFixture {
     static final String NO_WEB = "spring.main.web-application-type=none";
     static TestNode node;
+
+    private static final String CLUSTER = "klatchCacheCluster";
 
     static {
         System.setProperty("org.springframework.boot.logging.LoggingSystem", "none");
@@ -62,6 +66,24 @@ abstract class SpringCacheFixture {
         }
     }
 
+    private static final class Patient implements BeanPostProcessor {
+        @Override
+        public Object postProcessAfterInitialization(Object bean, String name) {
+            if (CLUSTER.equals(name)) {
+                SharedCacheFixture.bePatient(cachesOf(bean));
+            }
+            return bean;
+        }
+    }
+
+    private static Caches cachesOf(Object cluster) {
+        return (Caches) new DirectFieldAccessor(cluster).getPropertyValue("caches");
+    }
+
+    static Caches caches(ConfigurableApplicationContext server) {
+        return cachesOf(server.getBean(CLUSTER));
+    }
+
     @BeforeAll
     static void startNode(@TempDir Path directory) throws Exception {
         assertTrue(SpringBootVersion.getVersion().startsWith(System.getProperty("spring-boot.version", "")));
@@ -79,6 +101,7 @@ abstract class SpringCacheFixture {
 
     static SpringApplicationBuilder builder(Class<?> configuration, String... properties) {
         return new SpringApplicationBuilder(Base.class, configuration)
+                .initializers(context -> context.getBeanFactory().addBeanPostProcessor(new Patient()))
                 .properties("server.address=127.0.0.1", "server.port=0", "server.shutdown=immediate")
                 .properties("spring.application.name=shop", "klatch.nodes=" + node.url)
                 .properties("klatch.cache.enabled=true", "klatch.sessions.enabled=false")

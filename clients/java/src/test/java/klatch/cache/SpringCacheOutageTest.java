@@ -8,6 +8,7 @@ import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.UUID;
+import java.util.concurrent.TimeUnit;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -70,6 +71,7 @@ class SpringCacheOutageTest extends SpringCacheFixture {
                 var server = start(Shop.class, NO_WEB, PATIENT, "klatch.nodes=" + own.url)) {
             readInEachWay(server);
             own.signal(signal);
+            caches(server).calls.maxReadNanos = TimeUnit.SECONDS.toNanos(1);
             var transactions = new DataSourceTransactionManager(new DriverManagerDataSource("jdbc:h2:mem:"));
             new TransactionTemplate(transactions).executeWithoutResult(status -> readInEachWay(server));
             for (int i = 0; i < 200; i++) { // a wait of a second in each round would exceed the test's timeout
@@ -85,6 +87,7 @@ class SpringCacheOutageTest extends SpringCacheFixture {
                 var server = start(Shop.class, NO_WEB, PATIENT, "klatch.nodes=" + gate.url, "klatch.discovery=false")) {
             gate.fail("put|invalidate");
             gate.hold("fill");
+            caches(server).calls.maxReadNanos = TimeUnit.SECONDS.toNanos(3);
             readInEachWay(server);
             assertEquals(1, gate.count("put"), "only the hand-written put is a write");
             assertTrue(gate.count("fill") > 0);

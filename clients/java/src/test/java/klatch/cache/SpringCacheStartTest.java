@@ -7,25 +7,38 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.micrometer.core.instrument.MeterRegistry;
+import java.io.File;
 import java.io.Serializable;
+import java.net.URL;
+import java.net.URLClassLoader;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.function.Function;
 import java.util.logging.Logger;
+import klatch.spring.KlatchAutoConfiguration;
+import klatch.spring.cache.KlatchCacheAutoConfiguration;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.beans.factory.annotation.Qualifier;
+import org.springframework.boot.autoconfigure.ImportAutoConfiguration;
+import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.cache.Cache;
 import org.springframework.cache.CacheManager;
 import org.springframework.cache.annotation.CacheEvict;
 import org.springframework.cache.annotation.CachePut;
 import org.springframework.cache.annotation.Cacheable;
+import org.springframework.cache.annotation.CachingConfigurer;
+import org.springframework.cache.annotation.EnableCaching;
 import org.springframework.cache.concurrent.ConcurrentMapCacheManager;
+import org.springframework.cache.interceptor.CacheResolver;
+import org.springframework.cache.interceptor.SimpleCacheResolver;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Import;
 import org.springframework.context.annotation.Primary;
@@ -89,6 +102,81 @@ class SpringCacheStartTest extends SpringCacheFixture {
     @Test
     void ownPrimaryManagerStopsTheStart() {
         assertContains(failureOf(OwnManager.class), "No annotation uses klatch", "ConcurrentMapCacheManager=[prices]");
+    }
+
+    static class OwnResolver {
+        @Bean
+        CacheResolver resolver() {
+            return new SimpleCacheResolver(new ConcurrentMapCacheManager());
+        }
+
+        @Cacheable(cacheNames = "prices", cacheResolver = "resolver")
+        public int price(String id) {
+            return 1;
+        }
+    }
+
+    @Test
+    void ownManagerBehindAResolverStopsTheStart() {
+        assertContains(failureOf(OwnResolver.class), "No annotation uses klatch");
+    }
+
+    @Import(Prices.class)
+    static class ManagerWithoutBean implements CachingConfigurer {
+        @Override
+        public CacheManager cacheManager() {
+            return new ConcurrentMapCacheManager();
+        }
+    }
+
+    @Test
+    void managerThatEvictOnlyCannotReachStopsTheStart() {
+        assertContains(failureOf(ManagerWithoutBean.class, "klatch.cache.evict-only=true"), "Add @Bean");
+    }
+
+    @Test
+    void misspelledPropertyAlsoStopsATestWithoutANode() {
+        assertContains(failureOf(Prices.class, "klatch.enabled=false", "klatch.cache.tttl=1s"), "klatch.cache.tttl");
+    }
+
+    /** Gets a node's URL, and returns a price. */
+    @EnableCaching
+    @ImportAutoConfiguration({KlatchAutoConfiguration.class, KlatchCacheAutoConfiguration.class})
+    @Import(Prices.class)
+    public static class Worker implements Function<String, Integer> {
+        @Override
+        public Integer apply(String url) {
+            try (var worker = new SpringApplicationBuilder(Worker.class)
+                    .properties(NO_WEB, "spring.application.name=worker", "klatch.nodes=" + url)
+                    .properties("klatch.cache.enabled=true", "klatch.sessions.enabled=false")
+                    .run()) {
+                return worker.getBean(Prices.class).price("tea");
+            }
+        }
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"spring-web|reactor|spring-tx|micrometer-core", "tomcat-|servlet"})
+    @SuppressWarnings("unchecked")
+    void applicationNeedsNeitherWebFramework(String absent) throws Exception {
+        var urls = new ArrayList<URL>();
+        for (String path : System.getProperty("java.class.path").split(File.pathSeparator)) {
+            var file = new File(path);
+            if (!file.getName().matches(".*(spring-security|spring-session|spring-data|" + absent + ").*")) {
+                urls.add(file.toURI().toURL());
+            }
+        }
+        ClassLoader previous = Thread.currentThread().getContextClassLoader();
+        // It stays open, since the worker's shutdown hook may load classes.
+        var loader = new URLClassLoader(urls.toArray(URL[]::new), ClassLoader.getPlatformClassLoader());
+        Thread.currentThread().setContextClassLoader(loader);
+        try {
+            Object worker =
+                    loader.loadClass(Worker.class.getName()).getConstructor().newInstance();
+            assertEquals(1, ((Function<String, Integer>) worker).apply(node.url));
+        } finally {
+            Thread.currentThread().setContextClassLoader(previous);
+        }
     }
 
     /** Has the beans of docs/frameworks/spring-boot.md#cache. */

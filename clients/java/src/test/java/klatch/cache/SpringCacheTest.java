@@ -1,5 +1,6 @@
 package klatch.cache;
 
+import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertNotNull;
 import static org.junit.jupiter.api.Assertions.assertNotSame;
@@ -17,6 +18,7 @@ import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Set;
 import java.util.TreeSet;
 import java.util.UUID;
@@ -34,6 +36,7 @@ import java.util.stream.IntStream;
 import javax.sql.DataSource;
 import klatch.client.KlatchException;
 import klatch.spring.HealthSource;
+import klatch.spring.cache.CacheJobs;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.BeforeEach;
@@ -490,23 +493,37 @@ class SpringCacheTest extends SpringCacheFixture {
         IntStream.range(0, 250).forEach(i -> assertNull(cache(second).get(key + i)));
     }
 
-    /** Spring sorts all synchronizations whenever somebody lists them, and each published event may have added one. */
+    /**
+     * Spring sorts all synchronizations whenever somebody lists them, and each published event may have added one. For
+     * another size, set the property "calls".
+     */
     @Test
-    void useOfACacheDoesNotListTheTransactionsCallbacks() {
+    void transactionWithManyCallsAndEventsIsLinear() {
+        int rounds = Integer.getInteger("calls", 4_000) / 4;
         var comparisons = new AtomicInteger();
-        transaction().executeWithoutResult(status -> {
-            for (int i = 0; i < 50; i++) {
-                TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
-                    @Override
-                    public int getOrder() {
-                        comparisons.incrementAndGet();
-                        return 0;
+        var health = first.getBean(HealthSource.class).getHealth();
+        long callsAtCommit = transaction()
+                .execute(status -> CacheJobs.job(() -> {
+                    for (int i = 0; i < 4 * rounds; i++) {
+                        TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
+                            @Override
+                            public int getOrder() {
+                                comparisons.incrementAndGet();
+                                return 0;
+                            }
+                        });
                     }
-                });
-                read(a, false);
-            }
-            assertEquals(0, comparisons.get());
-        });
+                    for (int i = 0; i < rounds; i++) {
+                        a.evict(key + i);
+                        cache(first).put("put" + key + i, i);
+                        a.get(key, () -> 1);
+                        a.get(key + i, () -> 1);
+                    }
+                    assertEquals(0, comparisons.get());
+                    return health.getCalls();
+                }));
+        long calls = health.getCalls() - callsAtCommit;
+        assertTrue(calls < rounds / 20, "the commit has made " + calls + " calls");
     }
 
     @Test
@@ -550,6 +567,94 @@ class SpringCacheTest extends SpringCacheFixture {
             assertEquals("loaded", a.get(key, () -> "loaded"), "the transaction's own value is outdated");
         });
         assertNull(cache(second).get(key));
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"evict", "put", "clear", "commit"})
+    void putAfterAClearYieldsToWhatOthersDoBeforeTheCommit(String other) throws Exception {
+        var cleared = new CompletableFuture<Void>();
+        var mayCommit = new CompletableFuture<Void>();
+        // This transaction clears first, and changes the row last. So only the repeat of its clear is a later event.
+        var earlier = THREADS.submit(() -> transaction().executeWithoutResult(status -> {
+            b.clear();
+            b.put("other" + key, () -> "value");
+            cleared.complete(null);
+            mayCommit.join();
+        }));
+        cleared.join();
+        Runnable commit = () -> {
+            mayCommit.complete(null);
+            assertDoesNotThrow(() -> earlier.get());
+        };
+        if (!"commit".equals(other)) {
+            commit.run();
+        }
+        transaction().executeWithoutResult(status -> {
+            a.clear();
+            a.put(key, () -> "older");
+            CompletableFuture.runAsync(
+                            switch (other) {
+                                case "evict" -> () -> b.evict(key);
+                                case "put" -> () -> cache(second).put(key, "newer");
+                                case "clear" -> b::clear;
+                                default -> commit;
+                            },
+                            THREADS)
+                    .join();
+        });
+        assertNull(cache(second).get(key));
+    }
+
+    @Test
+    void repeatOfAClearThatSparesPutsStillRemovesEachKindOfLoad() {
+        var mayEnd = new CompletableFuture<Object>();
+        var began = new CompletableFuture<Void>();
+        CompletableFuture<Object> slow = transaction().execute(status -> {
+            a.clear();
+            cache(first).put(key, "mine");
+            elsewhere(() -> b.get("get" + key, () -> "old"));
+            elsewhere(() -> b.getOnce("once" + key, () -> "old"));
+            elsewhere(() -> b.put("put" + key, () -> "old"));
+            elsewhere(() -> CacheJobs.job(() -> {
+                assertNull(cache(second).get("hand" + key));
+                cache(second).put("hand" + key, "old");
+                return null;
+            }));
+            var load = CompletableFuture.supplyAsync(
+                    () -> b.get("slow" + key, () -> {
+                        began.complete(null);
+                        return mayEnd.join();
+                    }),
+                    THREADS);
+            began.join();
+            return load;
+        });
+        mayEnd.complete("old");
+        slow.join();
+        for (String prefix : List.of("get", "once", "put", "hand", "slow")) {
+            assertNull(cache(second).get(prefix + key), prefix);
+        }
+        assertEquals("mine", b.get(key, NEVER));
+    }
+
+    @Test
+    void jobMakesOneCheckAndANestedJobAnother() throws IOException {
+        try (var gate = new Gate(node);
+                var server = start(Shop.class, gate)) {
+            SharedCacheFixture.outlastAll(caches(server));
+            Prices prices = server.getBean(Prices.class);
+            prices.get(key, () -> "old");
+            gate.takeCalls();
+            CacheJobs.job(() -> {
+                IntStream.range(0, 10).forEach(i -> assertEquals("old", prices.get(key, NEVER)));
+                assertEquals("old", cache(server).get(key, String.class));
+                assertEquals(List.of("check"), gate.takeCalls());
+                elsewhere(() -> cache(second).evictIfPresent(key));
+                assertEquals("new", CacheJobs.job(() -> prices.get(key, () -> "new")));
+            });
+            b.evict(key);
+            assertNull(cache(server).get(key), "the job's check has outlived the job");
+        }
     }
 
     @Import({Shop.class, Tolerant.class})
@@ -640,6 +745,12 @@ class SpringCacheTest extends SpringCacheFixture {
                 new TenantKey(2, "x", "y"),
                 new TenantKey(1, "x", "x"),
                 SimpleKey.EMPTY,
+                new Two("x, b=y", "z"),
+                new Two("x", "y, b=z"),
+                new Two(List.of("x, y"), "z"),
+                new Two(List.of("x", "y"), "z"),
+                Optional.of(new Two("x, b=y", "z")),
+                Optional.of(new Two("x", "y, b=z")),
                 "\0[]",
                 Map.of("a", "b"));
         distinct.forEach(key -> cache(first).put(key, distinct.indexOf(key)));
@@ -647,9 +758,12 @@ class SpringCacheTest extends SpringCacheFixture {
                 key -> assertEquals(distinct.indexOf(key), cache(second).get(key, Integer.class), "" + key));
 
         cache(first).put(new SimpleKey(7, new TreeSet<>(Set.of("x", "y"))), "found");
-        assertNotNull(cache(second).get(new SimpleKey(7L, new TreeSet<>(Set.of("x", "y")).descendingSet())));
+        assertNotNull(cache(second).get(new SimpleKey(7L, Set.of("y", "x"))));
         assertNotNull(cache(second).get(new TenantKey(1, "x", new String("x"))));
+        assertNotNull(cache(second).get("Two[a=[x, y], b=z]"), "a record is its text, unless that is ambiguous");
     }
+
+    record Two(Object a, Object b) {}
 
     /** Has state beside SimpleKey's own, as a KeyGenerator may add it. */
     static final class TenantKey extends SimpleKey {
@@ -703,6 +817,8 @@ class SpringCacheTest extends SpringCacheFixture {
     void unsupportedCallsSayWhatToDo() {
         assertMessage("The limit is 921600", () -> cache(first).put(key, new byte[900 << 10]));
         assertMessage("needs a toString()", () -> cache(first).get(new SimpleKey(1, new Object())));
+        assertMessage("needs a toString()", () -> cache(first).get(Optional.of(new Object())));
+        assertMessage("needs a toString()", () -> cache(first).get(new Two(1, List.of(new Object()))));
         assertMessage("must be Serializable", () -> a.get(key, Object::new));
         assertMessage("must be Serializable", () -> a.getOnce(key, Object::new));
         assertMessage(
@@ -776,6 +892,7 @@ class SpringCacheTest extends SpringCacheFixture {
         "klatch.cache.tll=1, cannot honor the properties [klatch.cache.tll]",
         "klatch.cache.caches.prices.tll=1, klatch.cache.caches.prices.tll",
         "spring.cache.redis.time-to-live=1m, cannot honor the properties [spring.cache.redis]",
+        "spring.cache.redis.time-to-live=600000, and set klatch.cache.ttl=600000ms",
         "klatch.lock-paths=/, [klatch.lock-paths] would be ignored",
         "klatch.nodes=, needs klatch.nodes",
         "spring.application.name=, needs spring.application.name"

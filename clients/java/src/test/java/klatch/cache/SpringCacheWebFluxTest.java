@@ -17,6 +17,7 @@ import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Supplier;
 import java.util.stream.Collectors;
 import klatch.client.KlatchException;
+import klatch.spring.cache.ReactiveCacheJobs;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
@@ -271,12 +272,12 @@ class SpringCacheWebFluxTest extends SpringCacheFixture {
         }
     }
 
-    /** Spring reads only the first cache of such a method, but puts into both. */
+    /** Spring reads only the first cache of such a method, but puts into both. The second may have a private value. */
     @Test
-    void putIntoTheSecondCacheIsALoadToo() throws Exception {
+    void putIntoTheSecondCacheIsNoWrite() throws Exception {
         Cache offers = second.getBean(CacheManager.class).getCache("offers");
         a.getFromTwo(key, later("loaded")).block();
-        until(() -> offers.get(key) != null);
+        assertNull(offers.get(key));
 
         Mono<String> overtaken =
                 Mono.fromRunnable(() -> offers.put("late" + key, "written")).thenReturn("old");
@@ -339,10 +340,12 @@ class SpringCacheWebFluxTest extends SpringCacheFixture {
     }
 
     @Test
-    void secondPutWithoutACheckInBetweenEvictsTheFirst() {
+    void putAfterAnotherServersPutWithoutACheckInBetweenOnlyEvicts() {
         a.put(key, "first").block();
-        assertEquals("first", cached().get());
-        a.put(key, "second").block();
+        a.put(key, "second").block(); // the first put has carried a check
+        assertEquals("second", cached().get());
+        b.put(key, "third").block();
+        a.put(key, "fourth").block();
         assertNull(cached());
     }
 
@@ -426,6 +429,36 @@ class SpringCacheWebFluxTest extends SpringCacheFixture {
     @Test
     void pageOfTwentyHitsMakesOneCheck() throws Exception {
         assertOneCheck(first, "/catalog");
+    }
+
+    @Test
+    void eachSubscriptionToAJobMakesOneCheck() throws Exception {
+        try (var gate = new Gate(node);
+                var server = start(Prices.class, gate)) {
+            SharedCacheFixture.outlastAll(caches(server));
+            Prices prices = server.getBean(Prices.class);
+            prices.get(key, later("old")).block();
+            Mono<String> job = ReactiveCacheJobs.job(Flux.range(0, 10)
+                    .concatMap(i -> later("").then(prices.get(key, later("new"))))
+                    .last());
+            gate.takeCalls();
+            assertEquals("old", job.block());
+            assertEquals(List.of("check"), gate.takeCalls());
+            b.evict(key).block();
+            assertEquals("new", job.block());
+        }
+    }
+
+    @Test
+    void rollbackRemovesAPutFromBeforeTheSubscription() {
+        Mono<String> write = a.evictBefore("other" + key, () -> {
+            first.getBean(CacheManager.class).getCache("prices").put(key, "uncommitted");
+            return later("");
+        });
+        TransactionalOperator.create(new Transactions())
+                .execute(status -> write.doOnNext(value -> status.setRollbackOnly()))
+                .blockLast();
+        assertNull(cached());
     }
 
     @Test

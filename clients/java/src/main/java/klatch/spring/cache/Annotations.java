@@ -42,6 +42,7 @@ final class Annotations {
     /**
      * Returns the miss for which the interceptor puts a value, or null if it does so for {@code @CachePut}. Spring may not
      * have read that key: it reads only the first cache of an asynchronous method, and a method may change its argument.
+     * Nothing then shows that the key's value is not private.
      */
     synchronized Lookup takeMiss(SharedCache cache, String key) {
         Lookup miss = misses.remove(List.of(cache, key));

@@ -36,10 +36,17 @@ final class CacheConfiguration implements ImportSelector {
             return new String[0];
         }
         boolean hasNoNode = settings.isOff("klatch.enabled") || settings.isInMemory();
-        if (Boolean.TRUE.equals(settings.value("klatch.cache.evict-only", Boolean.class))) {
-            return hasNoNode ? new String[0] : new String[] {EvictOnly.class.getName()};
+        boolean evictsOnly = Boolean.TRUE.equals(settings.value("klatch.cache.evict-only", Boolean.class));
+        if (hasNoNode) {
+            return evictsOnly ? new String[0] : new String[] {InMemory.class.getName()};
         }
-        return new String[] {(hasNoNode ? InMemory.class : Shared.class).getName()};
+        return new String[] {
+            (evictsOnly ? EvictOnly.class : Shared.class).getName(),
+            Connection.class.getName(),
+            // Loading one of these classes fails without its web framework, before Spring could look at its condition.
+            RequestFilters.class.getName() + "$Servlets",
+            RequestFilters.class.getName() + "$WebFlux"
+        };
     }
 
     private static Encoder encoder(ApplicationContext application, CacheProperties properties) {
@@ -63,11 +70,12 @@ final class CacheConfiguration implements ImportSelector {
         }
     }
 
-    @Import({Connection.class, Meters.class})
+    @Import(Meters.class)
     static class Shared {
         @Bean
         KlatchCacheManager klatchCacheManager(Callers callers, ApplicationContext application) {
-            var properties = CacheProperties.bind(application.getEnvironment());
+            CacheProperties.refuseThoseOfOtherCaches(application.getEnvironment());
+            var properties = new CacheProperties(application.getEnvironment());
             return new KlatchCacheManager(callers, properties, encoder(application, properties));
         }
 
@@ -86,17 +94,17 @@ final class CacheConfiguration implements ImportSelector {
     }
 
     /** Has no CacheManager bean, so that Spring Boot still creates the application's former one. */
-    @Import(Connection.class)
     static class EvictOnly {
         @Bean
         static EvictOnlyCache.Installer klatchCacheEvictOnlyInstaller(ApplicationContext application) {
             var properties = new CacheProperties(application.getEnvironment());
-            return new EvictOnlyCache.Installer(SingletonSupplier.of(() -> new KlatchCacheManager(
-                    application.getBean(Callers.class), properties, encoder(application, properties))));
+            return new EvictOnlyCache.Installer(
+                    application.getBeanProvider(CacheAspectSupport.class),
+                    SingletonSupplier.of(() -> new KlatchCacheManager(
+                            application.getBean(Callers.class), properties, encoder(application, properties))));
         }
     }
 
-    @Import({RequestFilters.Servlets.class, RequestFilters.WebFlux.class})
     static class Connection {
         @Bean
         Cluster klatchCacheCluster(Environment environment, ObjectProvider<HealthSource> sessions) {

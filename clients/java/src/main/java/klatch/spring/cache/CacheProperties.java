@@ -37,6 +37,11 @@ final class CacheProperties {
 
     /** Reads the properties, and ignores those of another cache, which a test or a move to klatch may still have. */
     CacheProperties(Environment environment) {
+        Set<ConfigurationPropertyName> unknown =
+                new Settings(environment).names(ConfigurationPropertyName.of("klatch.cache"));
+        List.of("enabled", "application", "evict-only", "ttl", "max-bytes", "caches")
+                .forEach(name -> unknown.remove(ConfigurationPropertyName.of("klatch.cache." + name)));
+        refuse(unknown, "");
         Binder binder = Binder.get(environment);
         defaultTtl = ttl(binder, ConfigurationPropertyName.of("klatch.cache.ttl"));
         defaultMaxBytes = maxBytes(binder, ConfigurationPropertyName.of("klatch.cache.max-bytes"));
@@ -63,16 +68,21 @@ final class CacheProperties {
         return size.toBytes();
     }
 
-    /** Reads the properties, and stops the start if one of them, or one under "spring.cache", would have no effect. */
-    static CacheProperties bind(Environment environment) {
-        var settings = new Settings(environment);
-        Set<ConfigurationPropertyName> unknown = settings.names(ConfigurationPropertyName.of("klatch.cache"));
-        List.of("enabled", "application", "evict-only", "ttl", "max-bytes", "caches")
-                .forEach(name -> unknown.remove(ConfigurationPropertyName.of("klatch.cache." + name)));
-        unknown.addAll(settings.names(SPRING_CACHE));
+    /** Stops the start if a property under "spring.cache" would have no effect. */
+    static void refuseThoseOfOtherCaches(Environment environment) {
+        Set<ConfigurationPropertyName> unknown = new Settings(environment).names(SPRING_CACHE);
         unknown.remove(SPRING_CACHE.append("cache-names"));
-        Assert.state(unknown.isEmpty(), "klatch's cache cannot honor the properties " + unknown + ". Remove them");
-        return new CacheProperties(environment);
+        // There, a number without a unit means milliseconds. Copied as it is, it would mean seconds.
+        String advice = Binder.get(environment)
+                .bind("spring.cache.redis.time-to-live", Duration.class)
+                .map(ttl -> ", and set klatch.cache.ttl=" + ttl.toMillis() + "ms")
+                .orElse("");
+        refuse(unknown, advice);
+    }
+
+    private static void refuse(Set<ConfigurationPropertyName> unknown, String advice) {
+        Assert.state(
+                unknown.isEmpty(), "klatch's cache cannot honor the properties " + unknown + ". Remove them" + advice);
     }
 
     /** Returns the caches that spring.cache.cache-names lists. */

@@ -31,9 +31,9 @@ final class Caller {
 
     private volatile boolean ended;
 
-    /** Creates the Caller of a web request. */
-    Caller() {
-        request = new Request();
+    /** Creates the Caller of a web request or a job. */
+    Caller(Request request) {
+        this.request = request;
         web = this;
         async = false;
     }

@@ -50,7 +50,10 @@ final class Callers implements AutoCloseable {
 
     /** Returns the Caller of this thread, or null. */
     Caller current() {
-        return current.get();
+        Caller caller = current.get();
+        Caller job = CacheJobs.current();
+        boolean isOutsideJob = job != null && (caller == null || caller.web != job);
+        return isOutsideJob ? job : caller;
     }
 
     /** Sets the Caller of this thread, which may be null, and returns the previous one. */

@@ -6,6 +6,7 @@ import java.util.Objects;
 import java.util.Set;
 import java.util.stream.Stream;
 import klatch.cache.Caches;
+import klatch.cache.SessionHook;
 import klatch.client.Client;
 import klatch.client.ClientHealth;
 import klatch.client.ClientSettings;
@@ -70,7 +71,14 @@ final class Cluster implements SmartInitializingSingleton, AutoCloseable {
      */
     private Client client() {
         ClientHealth shared = sessions == null ? null : sessions.getHealth();
-        return shared instanceof Client && !((Client) shared).isClosed() ? (Client) shared : ownClient();
+        if (!(shared instanceof Client) || ((Client) shared).isClosed()) {
+            return ownClient();
+        }
+        var client = (Client) shared;
+        if (client.cacheHooks == null) {
+            client.cacheHooks = () -> new SessionHook(caches);
+        }
+        return client;
     }
 
     private synchronized Client ownClient() {
@@ -103,9 +111,13 @@ final class Cluster implements SmartInitializingSingleton, AutoCloseable {
     }
 
     @Override
-    public synchronized void close() {
+    public void close() {
+        caches.close(); // it waits for calls, which need this object's lock to get their client
+        closeClient();
+    }
+
+    private synchronized void closeClient() {
         closed = true;
-        caches.close();
         if (ownClient != null) {
             ownClient.close();
         }

@@ -28,7 +28,7 @@ final class Encoder implements Codec {
     }
 
     Value encode(String cache, Object key, Object value) {
-        return new Value(bytesOf(value), ttlOf(cache, key, value), Keys.aliasOf(key));
+        return new Value(bytesOf(value), ttlOf(cache, key, value), Keys.aliasesOf(key));
     }
 
     private Duration ttlOf(String cache, Object key, Object value) {

@@ -3,14 +3,21 @@ package klatch.spring.cache;
 import static java.util.concurrent.CompletableFuture.completedFuture;
 
 import java.lang.reflect.Modifier;
+import java.util.Collections;
+import java.util.IdentityHashMap;
+import java.util.Set;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Supplier;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.springframework.aop.framework.ProxyFactory;
+import org.springframework.beans.factory.ObjectProvider;
+import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.cache.Cache;
 import org.springframework.cache.CacheManager;
+import org.springframework.cache.interceptor.CacheAspectSupport;
+import org.springframework.util.Assert;
 import org.springframework.util.ClassUtils;
 
 /**
@@ -21,11 +28,25 @@ import org.springframework.util.ClassUtils;
 @SuppressWarnings("PMD.MissingOverride") // Spring 5, against which this also compiles, has no "retrieve"
 final class EvictOnlyCache implements Cache {
     /** Makes the application's own managers return such caches. The beans keep their types. */
-    static final class Installer implements BeanPostProcessor {
+    static final class Installer implements BeanPostProcessor, SmartInitializingSingleton {
+        private final ObjectProvider<CacheAspectSupport> interceptors;
         private final Supplier<KlatchCacheManager> klatch;
+        private final Set<Object> proxies =
+                Collections.synchronizedSet(Collections.newSetFromMap(new IdentityHashMap<>()));
 
-        Installer(Supplier<KlatchCacheManager> klatch) {
+        Installer(ObjectProvider<CacheAspectSupport> interceptors, Supplier<KlatchCacheManager> klatch) {
+            this.interceptors = interceptors;
             this.klatch = klatch;
+        }
+
+        @Override
+        public void afterSingletonsInstantiated() {
+            interceptors.ifUnique(interceptor -> {
+                CacheManager manager = StartCheck.managerOf(interceptor.getCacheResolver());
+                Assert.state(
+                        manager == null || proxies.contains(manager),
+                        "klatch.cache.evict-only cannot reach a CacheManager that is no bean. Add @Bean to the method that creates it");
+            });
         }
 
         @Override
@@ -37,7 +58,9 @@ final class EvictOnlyCache implements Cache {
             proxy.setProxyTargetClass(
                     !Modifier.isFinal(ClassUtils.getUserClass(bean).getModifiers()));
             proxy.addAdvice((MethodInterceptor) invocation -> wrap(invocation.proceed()));
-            return proxy.getProxy();
+            Object wrapped = proxy.getProxy();
+            proxies.add(wrapped);
+            return wrapped;
         }
 
         private Object wrap(Object result) {

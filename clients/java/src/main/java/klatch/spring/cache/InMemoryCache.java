@@ -22,7 +22,7 @@ import org.springframework.cache.support.SimpleValueWrapper;
 @SuppressWarnings("PMD.MissingOverride") // Spring 5, against which this also compiles, has no "retrieve"
 final class InMemoryCache extends ConcurrentMapCache {
     private final Encoder encoder;
-    /** For each {@linkplain Keys#aliasOf alias}, the texts of the keys that have it. */
+    /** For each {@linkplain Keys#aliasesOf alias}, the texts of the keys that have it. */
     private final Map<String, Set<String>> aliases = new HashMap<>();
     /** A monitor for each key that is being loaded. */
     private final Map<String, Object> loads = new ConcurrentHashMap<>();
@@ -86,8 +86,7 @@ final class InMemoryCache extends ConcurrentMapCache {
         String text = Keys.textOf(key);
         remove(text);
         getNativeCache().put(text, value);
-        String alias = Keys.aliasOf(key);
-        if (alias != null) {
+        for (String alias : Keys.aliasesOf(key)) {
             aliases.computeIfAbsent(alias, ignored -> new HashSet<>()).add(text);
         }
     }
@@ -114,7 +113,11 @@ final class InMemoryCache extends ConcurrentMapCache {
 
     @Override
     public synchronized boolean evictIfPresent(Object key) {
-        return remove(Keys.textOf(key));
+        boolean present = false;
+        for (String text : Keys.evictedBy(key)) {
+            present |= remove(text);
+        }
+        return present;
     }
 
     private boolean remove(String text) {

@@ -6,14 +6,24 @@ import java.io.ObjectOutputStream;
 import java.io.ObjectStreamClass;
 import java.io.OutputStream;
 import java.io.UncheckedIOException;
+import java.lang.reflect.Field;
 import java.lang.reflect.Method;
+import java.lang.reflect.Modifier;
 import java.nio.charset.StandardCharsets;
+import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Collection;
 import java.util.Date;
 import java.util.HashMap;
+import java.util.LinkedHashMap;
+import java.util.LinkedHashSet;
+import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Set;
+import java.util.SortedMap;
+import java.util.SortedSet;
+import java.util.StringJoiner;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import org.springframework.cache.interceptor.SimpleKey;
@@ -34,48 +44,123 @@ final class Keys {
 
     /** Throws IllegalArgumentException for an object whose toString() does not depend on its content. */
     static String textOf(Object key) {
+        return textOf(key, true);
+    }
+
+    /** "ordered" says whether the order of a linked or sorted set or map counts, as it does for the columns of a sort. */
+    private static String textOf(Object key, boolean ordered) {
         if (key == null) {
             return MARK + "null";
         }
         if (key instanceof SimpleKey) {
-            return MARK + "(" + serialize((SimpleKey) key);
+            return MARK + "(" + serialize((SimpleKey) key, ordered);
         }
-        if (key.getClass().isArray()) {
-            return textOf(Arrays.asList(ObjectUtils.toObjectArray(key)));
+        Collection<?> elements = elementsOf(key);
+        if (elements == null) {
+            return textOfSingle(key, ordered);
+        }
+        Stream<String> parts = elements.stream().map(element -> textOf(element, ordered));
+        boolean keepsOrder = !(elements instanceof Set) || (ordered && hasOrder(key));
+        return (keepsOrder ? parts : parts.sorted())
+                .map(part -> part.length() + ":" + part)
+                .collect(Collectors.joining("", MARK + "[", "]"));
+    }
+
+    /** Returns the elements of an array, a collection, a map or its entry, or else null. */
+    private static Collection<?> elementsOf(Object key) {
+        if (ObjectUtils.isArray(key)) {
+            return Arrays.asList(ObjectUtils.toObjectArray(key));
         }
         if (key instanceof Map) {
-            return textOf(((Map<?, ?>) key).entrySet());
+            return ((Map<?, ?>) key).entrySet();
         }
         if (key instanceof Map.Entry) {
             var entry = (Map.Entry<?, ?>) key;
-            return textOf(Arrays.asList(entry.getKey(), entry.getValue()));
+            return Arrays.asList(entry.getKey(), entry.getValue());
         }
-        if (key instanceof Collection) {
-            Stream<String> parts = ((Collection<?>) key).stream().map(Keys::textOf);
-            return (key instanceof Set ? parts.sorted() : parts)
-                    .map(part -> part.length() + ":" + part)
-                    .collect(Collectors.joining("", MARK + "[", "]"));
-        }
+        return key instanceof Collection ? (Collection<?>) key : null;
+    }
+
+    private static boolean hasOrder(Object key) {
+        return key instanceof LinkedHashSet
+                || key instanceof SortedSet
+                || key instanceof LinkedHashMap
+                || key instanceof SortedMap;
+    }
+
+    private static String textOfSingle(Object key, boolean ordered) {
         if (key.getClass() == Date.class) {
             return ((Date) key).toInstant().toString(); // Date's own text has the server's zone, and no milliseconds
         }
         String text = key instanceof Enum ? ((Enum<?>) key).name() : key.toString(); // constants may share a label
         String type = key.getClass().getName();
         if (text.startsWith(type) && text.equals(type + "@" + Integer.toHexString(key.hashCode()))) {
-            return textOfUnpaged(key);
+            return textOfPaging(key);
+        }
+        List<Object> components = componentsOf(key);
+        if (isAmbiguous(components)) {
+            return MARK + type + textOf(components, ordered);
         }
         return text.startsWith(MARK) ? MARK + text : text;
     }
 
+    /** Returns the content of an Optional, or the components of a record that has the generated toString(). */
+    private static List<Object> componentsOf(Object key) {
+        if (key instanceof Optional) {
+            return ((Optional<?>) key).stream().collect(Collectors.toList());
+        }
+        Class<?> parent = key.getClass().getSuperclass();
+        if (parent == null || !"java.lang.Record".equals(parent.getName())) {
+            return List.of();
+        }
+        var components = new ArrayList<Object>();
+        var generated = new StringJoiner(", ", key.getClass().getSimpleName() + "[", "]");
+        for (Field field : key.getClass().getDeclaredFields()) {
+            if (!Modifier.isStatic(field.getModifiers()) && field.trySetAccessible()) {
+                Object component = ReflectionUtils.getField(field, key);
+                components.add(component);
+                generated.add(field.getName() + "=" + component);
+            }
+        }
+        return generated.toString().equals(key.toString()) ? components : List.of();
+    }
+
     /**
-     * Returns the text of Spring Data's Pageable.unpaged(), which has no toString(). Other such objects are refused: their
-     * hash codes may be equal although they differ, and may differ between servers although they are equal.
+     * Reports whether a toString() that lists these parts could also be that of other parts. The visitor's text "x, b=y"
+     * in a record looks like two components, for example.
      */
-    private static String textOfUnpaged(Object key) {
+    private static boolean isAmbiguous(Collection<?> parts) {
+        for (Object part : parts) {
+            Collection<?> elements = elementsOf(part);
+            boolean isPlain = elements == null
+                    ? part == null || isPlain(part)
+                    : !ObjectUtils.isArray(part) && !isAmbiguous(elements);
+            if (!isPlain) {
+                return true;
+            }
+        }
+        return false;
+    }
+
+    private static boolean isPlain(Object part) {
+        return part instanceof CharSequence
+                ? !part.toString().contains(", ")
+                : !textOf(part).startsWith(MARK);
+    }
+
+    /**
+     * Returns the text of Spring Data's Pageable.unpaged() or Limit, which have no toString(). Other such objects are
+     * refused: their hash codes may be equal although they differ, and may differ between servers although they are equal.
+     */
+    private static String textOfPaging(Object key) {
         for (Class<?> type : ClassUtils.getAllInterfaces(key)) {
             if (type.getName().equals("org.springframework.data.domain.Pageable")
                     && Boolean.TRUE.equals(call(type, "isUnpaged", key))) {
                 return MARK + "unpaged " + call(type, "getSort", key);
+            }
+            if (type.getName().equals("org.springframework.data.domain.Limit")) {
+                return MARK + "limit "
+                        + (Boolean.TRUE.equals(call(type, "isLimited", key)) ? call(type, "max", key) : "none");
             }
         }
         throw new IllegalArgumentException("A cache key of the type "
@@ -87,13 +172,23 @@ final class Keys {
         return ReflectionUtils.invokeMethod(method, target);
     }
 
+    /** Returns the texts that an eviction of a key deletes: its own, and then its {@linkplain #aliasesOf aliases}. */
+    static List<String> evictedBy(Object key) {
+        if (!(key instanceof SimpleKey) && elementsOf(key) == null) {
+            return List.of(textOf(key));
+        }
+        return Stream.of(textOf(key), textOf(key, false), textOf(join(key)))
+                .distinct()
+                .collect(Collectors.toList());
+    }
+
     /**
-     * Returns the text that Spring Data Redis gives a key with several parts, such as "1,2" for a list, or else null. An
-     * application may evict the key by that text. It cannot be the key's own, because several keys may share it.
+     * Returns the other texts by which an application may evict a key with several parts. One ignores the order of its
+     * sets and maps. The other is that of Spring Data Redis, such as "1,2" for a list. Several keys may share an alias.
      */
-    static String aliasOf(Object key) {
-        boolean hasParts = key instanceof SimpleKey || key instanceof Collection || ObjectUtils.isArray(key);
-        return hasParts ? textOf(join(key)) : null;
+    static List<String> aliasesOf(Object key) {
+        List<String> all = evictedBy(key);
+        return all.subList(1, all.size());
     }
 
     private static String join(Object key) {
@@ -110,9 +205,9 @@ final class Keys {
      * A SimpleKey has no getter for its arguments, and its toString() is ambiguous, so its text is its serialized form.
      * Other keys cannot be treated so, because their content may be transient, as in JHipster's PrefixedSimpleKey.
      */
-    private static String serialize(SimpleKey key) {
+    private static String serialize(SimpleKey key, boolean ordered) {
         var bytes = new ByteArrayOutputStream();
-        try (var out = new CanonicalOutput(bytes)) {
+        try (var out = new CanonicalOutput(bytes, ordered)) {
             out.writeObject(key);
         } catch (IOException e) {
             throw new UncheckedIOException(e);
@@ -128,10 +223,12 @@ final class Keys {
         /** A stream abbreviates a repeated instance, so equal texts must be one instance. */
         private final Map<String, String> texts = new HashMap<>();
 
+        private final boolean ordered;
         private boolean atRoot = true;
 
-        CanonicalOutput(OutputStream out) throws IOException {
+        CanonicalOutput(OutputStream out, boolean ordered) throws IOException {
             super(out);
+            this.ordered = ordered;
             enableReplaceObject(true);
         }
 
@@ -141,7 +238,7 @@ final class Keys {
                 atRoot = false;
                 return object;
             }
-            return texts.computeIfAbsent(textOf(object), text -> text);
+            return texts.computeIfAbsent(textOf(object, ordered), text -> text);
         }
 
         /** Omits the serialVersionUID, so that servers with different versions of Spring have the same keys. */

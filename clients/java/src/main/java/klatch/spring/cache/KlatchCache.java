@@ -200,12 +200,17 @@ final class KlatchCache implements Cache {
             Caller caller, Transaction transaction, Object key, String text, Executor executor) {
         return afterWrites(caller, executor, () -> {
             Change change = transaction == null ? null : transaction.find(this, text);
-            if (change == null && transaction != null) {
-                Change ofAlias = transaction.find(this, Keys.aliasOf(key));
-                change = ofAlias != null && ofAlias.miss == null ? Change.evicted(caller.request) : null;
+            if (change == null && transaction != null && hasChangedAlias(transaction, key)) {
+                change = Change.evicted(caller.request);
             }
             return change == null ? shared.peek(caller.request, text, executor) : peek(caller, text, change, executor);
         });
+    }
+
+    private boolean hasChangedAlias(Transaction transaction, Object key) {
+        return Keys.aliasesOf(key).stream()
+                .map(alias -> transaction.find(this, alias))
+                .anyMatch(change -> change != null && change.miss == null);
     }
 
     private CompletableFuture<Lookup> peek(Caller caller, String text, Change change, Executor executor) {
@@ -260,12 +265,22 @@ final class KlatchCache implements Cache {
     }
 
     /** Stores a hand-written put. */
-    private void set(Caller caller, String key, Value value) {
+    private void set(Caller caller, String key, Value given) {
         Request request = caller.request;
+        Value value = revocable(caller, given);
         var stored = new CompletableFuture<Boolean>();
-        note(caller, key, Change.written(request, stored));
+        note(caller, key, Change.written(request, value, stored));
         caller.write(() -> shared.set(request, key, value)
                 .whenComplete((result, error) -> stored.complete(error == null && result)));
+    }
+
+    /** Prepares a hand-written value for a rollback, if the caller has a transaction or may still get one. */
+    private Value revocable(Caller caller, Value value) {
+        Transaction transaction = callers.transactionOf(caller);
+        if (transaction == null && caller.earlyWrites == null) {
+            return value;
+        }
+        return value.revocable(transaction != null && transaction.hasCleared(this));
     }
 
     /** Stores the result of {@code @Cacheable}. */
@@ -309,13 +324,13 @@ final class KlatchCache implements Cache {
     @Override
     public ValueWrapper putIfAbsent(Object key, Object object) {
         String text = Keys.textOf(key);
-        Value value = encoder.encode(name, key, object);
         Caller caller = reader();
+        Value value = revocable(caller, encoder.encode(name, key, object));
         caller.afterWrites().join();
         for (int adds = 0; adds < MAX_ADDS; adds++) {
             if (Blocking.join(shared.add(caller.request, text, value))) {
                 statistics.puts.increment();
-                note(caller, text, Change.written(caller.request, completedFuture(true)));
+                note(caller, text, Change.written(caller.request, value, completedFuture(true)));
                 return null;
             }
             Lookup found = Blocking.run(executor -> shared.peek(caller.request, text, executor));
@@ -340,22 +355,26 @@ final class KlatchCache implements Cache {
     @Override
     public void evict(Object key) {
         Caller caller = writer();
-        String text = Keys.textOf(key);
-        note(caller, text, Change.evicted(caller.request));
-        caller.write(() -> shared.delete(caller.request, List.of(text)));
+        List<String> texts = noteEviction(caller, key);
+        caller.write(() -> shared.delete(caller.request, texts));
     }
 
     @Override
     public boolean evictIfPresent(Object key) {
-        String text = Keys.textOf(key);
-        if (annotatedCall(text) != null) {
+        if (annotatedCall(Keys.textOf(key)) != null) {
             evict(key); // beforeInvocation needs no result, so an asynchronous method need not block for it
             return false;
         }
         Caller caller = reader();
         caller.afterWrites().join();
-        note(caller, text, Change.evicted(caller.request));
-        return Blocking.join(shared.delete(caller.request, List.of(text)));
+        return Blocking.join(shared.delete(caller.request, noteEviction(caller, key)));
+    }
+
+    /** Returns the texts to delete. */
+    private List<String> noteEviction(Caller caller, Object key) {
+        List<String> texts = Keys.evictedBy(key);
+        texts.forEach(text -> note(caller, text, Change.evicted(caller.request)));
+        return texts;
     }
 
     @Override

@@ -6,7 +6,8 @@ import jakarta.servlet.ServletException;
 import jakarta.servlet.ServletRequest;
 import jakarta.servlet.ServletResponse;
 import java.io.IOException;
-import klatch.session.WebRequest;
+import klatch.cache.SessionHook;
+import klatch.client.CacheHook;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnWebApplication;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnWebApplication.Type;
 import org.springframework.core.Ordered;
@@ -32,8 +33,12 @@ final class RequestFilters {
         @Override
         public void doFilter(ServletRequest request, ServletResponse response, FilterChain chain)
                 throws IOException, ServletException {
-            var caller = new Caller();
-            request.setAttribute(WebRequest.CACHE_HOOK, (Runnable) caller.request::locked);
+            Object hook = request.getAttribute(CacheHook.ATTRIBUTE); // Tomcat's manager has read the session by now
+            if (!(hook instanceof SessionHook)) {
+                hook = new SessionHook(callers.caches);
+                request.setAttribute(CacheHook.ATTRIBUTE, hook);
+            }
+            var caller = new Caller(((SessionHook) hook).request);
             Caller previous = callers.swap(caller);
             try {
                 chain.doFilter(request, response);
@@ -47,13 +52,20 @@ final class RequestFilters {
     @ConditionalOnWebApplication(type = Type.REACTIVE)
     @Order(Ordered.HIGHEST_PRECEDENCE)
     static class WebFlux implements WebFilter {
+        private final Callers callers;
+
+        WebFlux(Callers callers) {
+            this.callers = callers;
+        }
+
         @Override
         public Mono<Void> filter(ServerWebExchange exchange, WebFilterChain chain) {
             if ("websocket".equalsIgnoreCase(exchange.getRequest().getHeaders().getUpgrade())) {
                 return chain.filter(exchange); // a WebSocket's messages are not one request, so each read checks
             }
-            var caller = new Caller();
-            exchange.getAttributes().put(WebRequest.CACHE_HOOK, (Runnable) caller.request::locked);
+            var hook = new SessionHook(callers.caches);
+            exchange.getAttributes().put(CacheHook.ATTRIBUTE, hook);
+            var caller = new Caller(hook.request);
             return chain.filter(exchange)
                     .doFinally(signal -> caller.end())
                     .contextWrite(context -> context.put(Caller.class, caller));

@@ -43,7 +43,7 @@ final class SerializableTypes {
         } else if (!Serializable.class.isAssignableFrom(type) && !Modifier.isAbstract(type.getModifiers())) {
             String advice = type.getName().startsWith("org.springframework.")
                     ? "Cache its content instead" // such as the body of a ResponseEntity
-                    : "Make it so, or add a CacheSerializer bean";
+                    : "Make it so, even if only its subclasses are cached, or add a CacheSerializer bean";
             problems.add(place + type.getName() + ", which is not Serializable. " + advice);
         } else if (type.isInterface() || type.getName().startsWith("java.")) {
             add(place, declared.as(Iterable.class).getGeneric(0), problems, depth + 1);

@@ -36,6 +36,10 @@ import org.springframework.util.ReflectionUtils;
  */
 final class StartCheck implements SmartInitializingSingleton {
     private static final String BEAN = "klatchCacheManager";
+    private static final List<String> REDIS_SETTINGS = List.of(
+            "org.springframework.data.redis.cache.RedisCacheConfiguration",
+            "org.springframework.boot.autoconfigure.cache.RedisCacheManagerBuilderCustomizer",
+            "org.springframework.boot.cache.autoconfigure.RedisCacheManagerBuilderCustomizer");
 
     private final ConfigurableListableBeanFactory beans;
     private final CacheProperties properties;
@@ -70,6 +74,7 @@ final class StartCheck implements SmartInitializingSingleton {
         }
         if (isShared) {
             reportOtherManagers(klatch, standard);
+            reportRedisSettings(klatch);
         }
         reportTypes();
         Assert.state(problems.isEmpty(), () -> "klatch's cache cannot start:\n- " + String.join("\n- ", problems));
@@ -84,16 +89,18 @@ final class StartCheck implements SmartInitializingSingleton {
 
     /** Returns the manager of the annotations that name none, or null if that is unknown. The resolver may be null. */
     private CacheManager defaultManager(CacheResolver resolver) {
-        if (resolver == null) {
-            return beans.getBeanProvider(CacheManager.class).getIfUnique();
-        }
+        return resolver == null ? beans.getBeanProvider(CacheManager.class).getIfUnique() : managerOf(resolver);
+    }
+
+    /** Returns the manager of a resolver, or null if that is unknown. */
+    static CacheManager managerOf(Object resolver) {
         return resolver instanceof AbstractCacheResolver ? ((AbstractCacheResolver) resolver).getCacheManager() : null;
     }
 
     /** Returns the manager of an annotation, or null if that is unknown. */
     private CacheManager managerOf(Use use, CacheOperation operation, CacheManager standard) {
         if (!operation.getCacheResolver().isEmpty()) {
-            return null;
+            return managerOf(beans.getSingleton(operation.getCacheResolver()));
         }
         if (operation.getCacheManager().isEmpty()) {
             return standard;
@@ -150,6 +157,24 @@ final class StartCheck implements SmartInitializingSingleton {
         } else {
             problems.add("No annotation uses klatch, because the application's own managers have all caches: "
                     + elsewhere + ". Remove those CacheManager beans, or klatch.cache.enabled");
+        }
+    }
+
+    /** These beans may set a TTL, or a prefix that keeps tenants apart. Only a manager on Redis would use them. */
+    private void reportRedisSettings(CacheManager klatch) {
+        if (!beans.getBeansOfType(CacheManager.class).values().stream()
+                .allMatch(own -> klatch.equals(own) || wrapsKlatch(own))) {
+            return;
+        }
+        for (String name : REDIS_SETTINGS) {
+            if (ClassUtils.isPresent(name, beans.getBeanClassLoader())) {
+                Class<?> type = ClassUtils.resolveClassName(name, beans.getBeanClassLoader());
+                for (String bean : beans.getBeanNamesForType(type, true, false)) {
+                    problems.add("The bean " + bean + " is a " + type.getSimpleName() + ", which klatch would ignore. "
+                            + "Move its TTLs to klatch.cache.ttl, its serializer to a CacheSerializer bean, and a prefix "
+                            + "that depends on the request to a KeyGenerator. Then remove it");
+                }
+            }
         }
     }
 

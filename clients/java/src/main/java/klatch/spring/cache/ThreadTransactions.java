@@ -52,9 +52,13 @@ final class ThreadTransactions implements TransactionSynchronization {
         return Ordered.HIGHEST_PRECEDENCE;
     }
 
-    /** Spring calls this since version 6.2. */
+    /** Spring calls this method and the next since version 6.2. */
+    public void savepoint(Object savepoint) {
+        transaction.setSavepoint(savepoint);
+    }
+
     public void savepointRollback(Object savepoint) {
-        transaction.discardValues();
+        transaction.rollBackTo(savepoint);
     }
 
     /**

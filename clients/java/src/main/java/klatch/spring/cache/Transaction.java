@@ -3,6 +3,7 @@ package klatch.spring.cache;
 import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.HashSet;
+import java.util.IdentityHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
@@ -10,6 +11,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.stream.Collectors;
 import klatch.cache.Check;
+import klatch.cache.ClearRepeat;
 import klatch.cache.Lookup;
 import klatch.cache.Request;
 import klatch.cache.SharedCache;
@@ -22,7 +24,7 @@ import org.springframework.cache.interceptor.CacheErrorHandler;
  * commit, because they may come from rows that are rolled back. It is thread-safe.
  */
 final class Transaction {
-    /** Each value needs a call at the commit. Beyond this many in a cache, a put only evicts. */
+    /** A value may need a call of its own at the commit. Beyond this many in a cache, a put only evicts. */
     private static final int MAX_VALUES = 100;
     /** The limit for the withheld values of one cache together. */
     private static final long MAX_BYTES = 16 << 20;
@@ -39,36 +41,50 @@ final class Transaction {
         volatile Check since;
 
         private final Request request;
+        /** The {@link Value#tag} of a hand-written put, or null. */
+        private final String tag;
 
-        private Change(Request request, Value value, Lookup miss, CompletableFuture<Boolean> stored) {
+        private Change(Request request, Value value, Lookup miss, CompletableFuture<Boolean> stored, String tag) {
             this.request = request;
             this.value = value;
             this.miss = miss;
             this.stored = stored;
+            this.tag = tag;
         }
 
         static Change evicted(Request request) {
-            return new Change(request, null, null, null);
+            return new Change(request, null, null, null, null);
         }
 
         static Change loaded(Request request, Value value, Lookup miss) {
-            var change = new Change(request, value, miss, null);
+            var change = new Change(request, value, miss, null, null);
             change.since = request.firstCheck();
             return change;
         }
 
         static Change put(Request request, Value value) {
-            return new Change(request, value, null, null);
+            return new Change(request, value, null, null, null);
         }
 
-        static Change written(Request request, CompletableFuture<Boolean> stored) {
-            return new Change(request, null, null, stored);
+        /** The value must be {@linkplain Value#revocable revocable}. */
+        static Change written(Request request, Value value, CompletableFuture<Boolean> stored) {
+            return new Change(request, null, null, stored, value.tag);
+        }
+
+        /** Reports whether a hand-written put has stored its value. The put must have ended. */
+        private boolean isStored() {
+            return stored != null && stored.join();
         }
 
         /** Reports whether the cache may have a value that is older than this change. */
         boolean hidesCache() {
             return miss == null && (stored == null || !stored.getNow(true));
         }
+    }
+
+    /** The part of a transaction between two savepoints. A rollback marks those, and so need not visit the changes. */
+    private static final class Part {
+        boolean isRolledBack;
     }
 
     /** What a transaction has done to one cache. */
@@ -84,12 +100,8 @@ final class Transaction {
 
         private int values;
         private long bytes;
-        /** The number of each key's change. A savepoint's rollback thus need not visit the changes. */
-        private final Map<String, Long> serials = new HashMap<>();
-
-        private long serial;
-        /** The changes up to this number have been rolled back. */
-        private long rolledBack;
+        /** The part in which each key's change was made. */
+        private final Map<String, Part> parts = new HashMap<>();
 
         Changes(KlatchCache cache) {
             this.cache = cache;
@@ -104,10 +116,10 @@ final class Transaction {
         }
 
         private boolean isCurrent(String key) {
-            return serials.get(key) > rolledBack;
+            return !parts.get(key).isRolledBack;
         }
 
-        void add(String key, Change change) {
+        void add(String key, Change change, Part part) {
             Change earlier = find(key);
             if (change.miss != null && earlier != null && earlier.miss == null) {
                 return; // a load must not cancel an eviction
@@ -121,7 +133,7 @@ final class Transaction {
             if (fits || change.miss == null) {
                 Change kept = fits ? change : Change.evicted(change.request);
                 byKey.put(key, kept);
-                serials.put(key, ++serial);
+                parts.put(key, part);
                 count(kept, 1);
             }
             request = change.request;
@@ -134,51 +146,63 @@ final class Transaction {
             }
         }
 
-        /** Forgets the values so far, which may come from rows that were rolled back. */
-        void rollBack() {
-            rolledBack = serial;
-        }
-
         CompletableFuture<Void> send() {
-            if (cleared != null) {
-                return cache.shared.invalidateAll(cleared.request);
-            }
             // An asynchronous method's put may still be on its way.
             var writes = new ArrayList<CompletableFuture<?>>();
             byKey.values().stream()
                     .filter(change -> change.stored != null)
                     .forEach(change -> writes.add(change.stored));
-            return allOf(writes).thenCompose(ignored -> sendKeys());
+            return allOf(writes).thenCompose(ignored -> {
+                if (cleared == null) {
+                    return sendKeys(null);
+                }
+                return byKey.keySet().stream().anyMatch(this::hasCommittedPut)
+                        ? sendKeys(ClearRepeat.send(cache.shared, cleared.request))
+                        : cache.shared.invalidateAll(cleared.request);
+            });
         }
 
-        private CompletableFuture<Void> sendKeys() {
+        private boolean hasCommittedPut(String key) {
+            Change change = byKey.get(key);
+            return isCurrent(key) && change.miss == null && (change.isStored() || change.since != null);
+        }
+
+        /** "clear" is null unless the transaction has cleared the cache. */
+        private CompletableFuture<Void> sendKeys(CompletableFuture<ClearRepeat> clear) {
             SharedCache shared = cache.shared;
-            var calls = new ArrayList<CompletableFuture<?>>();
-            var undone = new ArrayList<String>();
+            var calls = new ArrayList<CompletableFuture<?>>(clear == null ? List.of() : List.of(clear));
+            var revoked = new ArrayList<String>();
             var dropped = new ArrayList<String>();
             var repeated = new ArrayList<String>();
             byKey.forEach((key, change) -> {
-                boolean committed = isCurrent(key);
+                if (change.isStored() && !isCurrent(key)) {
+                    revoked.add(change.tag);
+                }
                 if (change.miss != null) {
-                    if (committed) {
+                    if (isCurrent(key)) {
                         calls.add(shared.fill(change.request, key, change.value, change.miss));
                     }
-                } else if (change.stored != null && change.stored.join()) {
-                    if (!committed) {
-                        undone.add(key);
+                } else if (hasCommittedPut(key)) {
+                    if (change.stored == null) {
+                        calls.add(put(key, change, clear));
                     }
-                } else if (!evicted.contains(key)) {
-                    dropped.add(key); // it may be a put after a miss in an outage, which must not fail the commit
-                } else if (committed && change.since != null) {
-                    calls.add(shared.put(change.request, key, change.value, change.since));
-                } else {
+                } else if (evicted.contains(key)) {
                     repeated.add(key); // also after a rollback, because a commit that has failed may have taken effect
+                } else if (!change.isStored()) {
+                    dropped.add(key); // it may be a put after a miss in an outage, which must not fail the commit
                 }
             });
-            calls.add(shared.delete(request, undone));
+            calls.add(shared.revoke(request, revoked));
             calls.add(shared.deleteLoaded(request, repeated));
             calls.add(shared.deleteLoadedQuietly(request, dropped));
             return allOf(calls);
+        }
+
+        private CompletableFuture<Boolean> put(String key, Change change, CompletableFuture<ClearRepeat> clear) {
+            Check since = change.since;
+            return clear == null
+                    ? cache.shared.put(change.request, key, change.value, since)
+                    : clear.thenCompose(repeat -> repeat.put(change.request, key, change.value, since));
         }
 
         void report(RuntimeException error, CacheErrorHandler handler) {
@@ -198,19 +222,25 @@ final class Transaction {
     /** The changes that could not be sent, and whose error has not been reported yet. */
     private final Map<Changes, RuntimeException> failures = new HashMap<>();
 
+    /** The parts that have not been rolled back. The last is the current one. */
+    private final List<Part> parts = new ArrayList<>(List.of(new Part()));
+    /** For each savepoint, the number of parts before it. */
+    private final Map<Object, Integer> savepoints = new IdentityHashMap<>(0);
+
     private boolean ended;
     private boolean committed;
 
-    /** Returns what the transaction has done to a key, or null if nothing. The key may be null. */
+    /** Returns what the transaction has done to a key, or null if nothing. */
     synchronized Change find(KlatchCache cache, String key) {
         Changes ofCache = changes.get(cache.shared);
-        return ofCache == null || key == null ? null : ofCache.find(key);
+        return ofCache == null ? null : ofCache.find(key);
     }
 
     /** Returns false, and does nothing, if the transaction has ended. An asynchronous method may outlive it. */
     synchronized boolean add(KlatchCache cache, String key, Change change) {
         if (!ended) {
-            changes.computeIfAbsent(cache.shared, ignored -> new Changes(cache)).add(key, change);
+            changes.computeIfAbsent(cache.shared, ignored -> new Changes(cache))
+                    .add(key, change, parts.get(parts.size() - 1));
         }
         return !ended;
     }
@@ -224,6 +254,11 @@ final class Transaction {
         }
     }
 
+    synchronized boolean hasCleared(KlatchCache cache) {
+        Changes ofCache = changes.get(cache.shared);
+        return ofCache != null && ofCache.cleared != null;
+    }
+
     synchronized boolean hasEnded() {
         return ended;
     }
@@ -232,9 +267,21 @@ final class Transaction {
         return committed;
     }
 
-    /** Treats the changes so far as rolled back. */
-    synchronized void discardValues() {
-        changes.values().forEach(Changes::rollBack);
+    synchronized void setSavepoint(Object savepoint) {
+        savepoints.put(savepoint, parts.size());
+        parts.add(new Part());
+    }
+
+    /** Treats the changes since a savepoint as rolled back. One that is unknown was set before all changes. */
+    synchronized void rollBackTo(Object savepoint) {
+        if (ended) {
+            return;
+        }
+        int kept = savepoints.getOrDefault(savepoint, 0);
+        while (parts.size() > kept) {
+            parts.remove(parts.size() - 1).isRolledBack = true;
+        }
+        parts.add(new Part());
     }
 
     /**
@@ -244,8 +291,8 @@ final class Transaction {
     CompletableFuture<Void> end(boolean commits) {
         List<Changes> unsent;
         synchronized (this) {
-            if (!ended && !commits) {
-                discardValues();
+            if (!commits) {
+                rollBackTo(null);
             }
             committed |= commits;
             ended = true;
