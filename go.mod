@@ -11,7 +11,6 @@ require (
 	github.com/couchbase/gocbcore/v10 v10.9.3
 	github.com/dunglas/httpsfv v1.1.2
 	github.com/dustin/go-humanize v1.0.1
-	github.com/go-json-experiment/json v1.27.2
 	github.com/gomodule/redigo v1.9.3
 	github.com/google/btree v1.1.3
 	github.com/gorilla/securecookie v1.1.2

@@ -1584,6 +1584,7 @@ paths:
                         tags: { type: array, items: { $ref: "#/components/schemas/CacheScope" } }
                         epoch: { type: integer, default: 0, description: At which the value is valid. }
                         ttlMs: { type: integer, description: What is left of the TTL. }
+            application/vnd.klatch.values: { schema: { $ref: "#/components/schemas/WithValues" } }
         "400": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
   /v1/application-caches/fill:
@@ -1603,6 +1604,7 @@ paths:
                 - type: object
                   properties:
                     version: { type: integer, enum: [1, 2], description: "With 2, the response lists the conflicts." }
+          application/vnd.klatch.values: { schema: { $ref: "#/components/schemas/WithValues" } }
       responses:
         "200":
           description: The owners have the values, have other ones, or have dropped them.
@@ -1649,6 +1651,7 @@ paths:
                       type: string
                       maxLength: 64
                       description: Random, and the same in all attempts of a write. Only `put` may lack it.
+          application/vnd.klatch.values: { schema: { $ref: "#/components/schemas/WithValues" } }
       responses:
         "200":
           description: An item for each key, in order.
@@ -2287,6 +2290,11 @@ components:
       description: |
         One line of JSON, followed by raw bytes. Beside `attributes`, `"binary": {NAME: [OFFSET, LENGTH]}` locates binary
         attributes in those bytes. With `Accept: application/vnd.klatch.session`, sessions are returned in this form.
+    WithValues:
+      type: string
+      description: |
+        The JSON as one line, in which an item has `length` in place of `value`. The values follow as raw bytes, in order.
+        A get responds in this form if it has any value, and the request has `Accept: application/vnd.klatch.values`.
     Lock:
       type: object
       required: [token]

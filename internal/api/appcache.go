@@ -4,7 +4,6 @@ import (
 	"errors"
 	"net/http"
 
-	jsonv2 "github.com/go-json-experiment/json"
 	"go.uber.org/zap"
 
 	"klatch/internal/admin"
@@ -18,7 +17,7 @@ import (
 // checkCaches lists what has been invalidated since the client's last check.
 func (c Call) checkCaches() error {
 	var req appcache.CheckRequest
-	if err := c.readCacheJSON(&req); err != nil {
+	if err := c.readLimitedJSON(&req, appcache.MaxBodyBytes); err != nil {
 		return err
 	}
 	reply, err := c.api.Caches.Check(c.Context(), c.tenant.Space, req)
@@ -34,13 +33,13 @@ func (c Call) getCached() error {
 		appcache.GetRequest
 		SinceCheck bool `json:"sinceCheck"`
 	}
-	if err := c.readCacheJSON(&req); err != nil {
+	if err := c.readLimitedJSON(&req, appcache.MaxBodyBytes); err != nil {
 		return err
 	}
 	if from, carries := c.cachePosition(); carries {
 		check, ok := c.api.Caches.AwaitCarriedCheck(c.Context(), c.tenant.Space, from)
 		if !ok {
-			return c.writeJSON(http.StatusOK, map[string]any{"items": []appcache.Item{}})
+			return c.writeItems([]appcache.Item{})
 		}
 		c.setCacheCheck(check)
 		req.Position = check.Position
@@ -54,19 +53,8 @@ func (c Call) getCached() error {
 	if err != nil {
 		return cacheProblem(err)
 	}
-	// The operation is a POST, but has applied no write. So unlike those of writes, its response can be refused.
-	size := 0
-	for _, item := range items {
-		size += len(item.Value)
-	}
-	if err := c.held.Await(c.Context(), c.capped(encodedValues*size)); err != nil {
-		return err
-	}
-	return c.writeJSON(http.StatusOK, map[string]any{"items": items})
+	return c.writeItems(items)
 }
-
-// encodedValues is the memory that a response needs for each byte of its values: their base64, in two buffers.
-const encodedValues = 3
 
 // fillCache takes the results of the client's loads.
 func (c Call) fillCache() error {
@@ -74,7 +62,7 @@ func (c Call) fillCache() error {
 		appcache.FillRequest
 		Version int `json:"version"`
 	}
-	if err := c.readCacheJSON(&req); err != nil {
+	if err := c.readWithValues(&req, &req.FillRequest); err != nil {
 		return err
 	}
 	conflicts, err := c.api.Caches.Fill(c.Context(), c.tenant.Space, req.FillRequest)
@@ -90,7 +78,7 @@ func (c Call) fillCache() error {
 // putCached runs a write, such as a set or an increment.
 func (c Call) putCached() error {
 	var req appcache.PutRequest
-	if err := c.readCacheJSON(&req); err != nil {
+	if err := c.readWithValues(&req, &req.FillRequest); err != nil {
 		return err
 	}
 	reply, err := c.api.Caches.Put(c.Context(), c.tenant.Space, req)
@@ -109,7 +97,7 @@ func (c Call) putCached() error {
 // invalidateCached invalidates keys, tags or whole caches, by their scopes.
 func (c Call) invalidateCached() error {
 	var req appcache.InvalidateRequest
-	if err := c.readCacheJSON(&req); err != nil {
+	if err := c.readLimitedJSON(&req, appcache.MaxBodyBytes); err != nil {
 		return err
 	}
 	if err := c.api.Caches.Invalidate(c.Context(), c.tenant.Space, req); err != nil {
@@ -128,25 +116,6 @@ func (c Call) purgeApplicationCache() error {
 	annotateList(c, "tags", body.Tags, redact.Name)
 	c.annotate(nameField("application", body.Application), nameField("cache", body.Cache), zap.Bool("all", body.All))
 	return c.writePurged(c.api.Service.PurgeApplication(c.Context(), c.tenant, body))
-}
-
-// readCacheJSON decodes the body of a call into v. The decoder of Go 1.26 takes four times as long for the values. It
-// only gets the bodies that the stricter one refuses, so that all calls of the API describe an error alike.
-func (c Call) readCacheJSON(v any) error {
-	body, err := c.readBody(appcache.MaxBodyBytes)
-	if err != nil {
-		return err
-	}
-	if err := c.reserveDecoded(body, v); err != nil {
-		return err
-	}
-	if jsonv2.Unmarshal(body, v, jsonv2.RejectUnknownMembers(true)) == nil {
-		return nil
-	}
-	if err := decodeJSON(body, v); err != nil {
-		return jsonProblem(err)
-	}
-	return nil
 }
 
 func cacheProblem(err error) error {

@@ -70,7 +70,7 @@ func (c Call) readChange() (*change, error) {
 	ch := new(change)
 	text := body
 	var trailer []byte
-	if isBinaryType(c.Request.Header.Get("Content-Type")) {
+	if hasMediaType(c.Request.Header.Get("Content-Type"), binaryType) {
 		text, trailer, _ = bytes.Cut(body, []byte("\n"))
 	}
 	if len(text) > 0 || c.Request.Pattern != rotatePath {

@@ -20,10 +20,10 @@ import (
 // JSON, followed by the bytes of those attributes. The field "binary" has the offset and length of each.
 const binaryType = "application/vnd.klatch.session"
 
-// isBinaryType reports whether a header names binaryType, with any parameters.
-func isBinaryType(header string) bool {
+// hasMediaType reports whether a header names a media type, with any parameters.
+func hasMediaType(header, mediaType string) bool {
 	name, _, _ := strings.Cut(header, ";")
-	return strings.EqualFold(strings.TrimSpace(name), binaryType)
+	return strings.EqualFold(strings.TrimSpace(name), mediaType)
 }
 
 // maxPooledResponse is the size of the largest buffer that is reused for responses.
@@ -47,7 +47,7 @@ type sessionBody struct {
 // the ETag.
 func (c Call) writeSession(status int, body sessionBody) error {
 	body.replaced = body.replaced || body.UnderOldID()
-	body.binary = isBinaryType(c.Request.Header.Get("Accept"))
+	body.binary = hasMediaType(c.Request.Header.Get("Accept"), binaryType)
 	body.minimal = body.minimal || c.Request.Method != http.MethodGet && c.prefersMinimal()
 	if body.minimal {
 		c.SetHeader("Preference-Applied", "return=minimal")

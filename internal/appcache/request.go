@@ -162,10 +162,11 @@ type Item struct {
 
 	// Only a hit has these fields.
 	Value   []byte   `json:"value,omitempty"`
-	Integer *int64   `json:"integer,omitempty"` // in place of Value
-	Tags    []string `json:"tags,omitempty"`    // their scopes
-	Epoch   uint64   `json:"epoch,omitempty"`   // at which the value is valid; at least the client's
-	TTL     int64    `json:"ttlMs,omitempty"`   // what is left of it, in milliseconds
+	Length  int      `json:"length,omitempty" msgpack:"-"` // of a value that the API sends after the JSON
+	Integer *int64   `json:"integer,omitempty"`            // in place of Value
+	Tags    []string `json:"tags,omitempty"`               // their scopes
+	Epoch   uint64   `json:"epoch,omitempty"`              // at which the value is valid; at least the client's
+	TTL     int64    `json:"ttlMs,omitempty"`              // what is left of it, in milliseconds
 }
 
 // FillRequest reports the results of loads.
@@ -179,6 +180,7 @@ type FillRequest struct {
 type Fill struct {
 	Key     string `json:"key"` // its scope
 	Value   []byte `json:"value"`
+	Length  int    `json:"length" msgpack:"-"` // of a value that the API receives after the JSON, and puts into Value
 	Integer *int64 `json:"integer"`
 	// Digest is the SHA-256 hash of a value that is too large to share. Other clients then do not wait for its loads.
 	Digest []byte   `json:"digest"`

@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"klatch/internal/appcache"
 	"klatch/internal/testkit"
@@ -102,6 +103,34 @@ func TestCacheErrorsNameOnlyWhatTheCallerCanChange(t *testing.T) {
 	}
 }
 
+func TestCachedValuesTravelUnencoded(t *testing.T) {
+	testkit.Integration(t)
+	const valuesType = "application/vnd.klatch.values"
+	o := newOperator(t)
+	header, other := o.cacheHeader(), strings.Repeat("o", 22)
+	o.header.Set("Content-Type", valuesType)
+	put := func(first, values string) string {
+		return fmt.Sprintf(`%sput {%s,"op":"set","id":"1","items":[{"key":%q,%s,"ttlMs":60000},`+
+			`{"key":%q,"length":3,"ttlMs":60000}]}`+"\n%s", cacheAPI, header, teaKey, first, other, values)
+	}
+	o.api(put(`"length":2`, "abcd"), 400, nil)
+	o.api(put(`"length":2`, "abcdef"), 400, nil)
+	o.api(put(`"length":-1`, "ab"), 400, nil)
+	o.api(put(`"length":2,"value":"MQ=="`, "abcde"), 400, nil)
+	o.api(put(`"length":2`, "\n\xff\x00yz"), 200, nil)
+
+	get := fmt.Sprintf(`%sget {%s,"keys":[%q,%q,%q]}`, cacheAPI, header, other, strings.Repeat("m", 22), teaKey)
+	w := o.send(get, 200, valuesType)
+	want := regexp.MustCompile(`^\{"items":\[\{"status":"hit","length":3,.*"load".*"length":2,.*\}$`)
+	line, values, _ := strings.Cut(w.Body.String(), "\n")
+	if !want.MatchString(line) || values != "\x00yz\n\xff" || w.Header().Get("Content-Type") != valuesType {
+		t.Errorf("get = %q as %s, want both values after the JSON", w.Body, w.Header().Get("Content-Type"))
+	}
+	if got := o.api(get, 200, nil); !strings.Contains(got, `"value":"AHl6"`) {
+		t.Errorf("get = %s, want base64 in plain JSON", got)
+	}
+}
+
 func TestCallsCarryTheCachesCheck(t *testing.T) {
 	testkit.Integration(t)
 	o := newOperator(t)
@@ -125,6 +154,10 @@ func TestCallsCarryTheCachesCheck(t *testing.T) {
 	want(get, 400, "")
 
 	o.header.Set("Klatch-Cache-Check", "0 "+first.Source)
+	testkit.WaitFor(t, time.Minute, "a node that is in sync with its new peer", func() bool {
+		o.cacheHeader()
+		return o.send(read, 200, "application/json").Header().Get("Klatch-Cache-Check") != ""
+	})
 	want(read, 200, `0 \S+`)
 	want(cacheAPI+`invalidate {"scopes":["`+teaKey+`"]}`, 204, purged)
 	want(read, 200, purged)
