@@ -60,6 +60,9 @@ type Purged struct {
 // not empty, of that user.
 func (s *Service) Purge(ctx context.Context, t *node.Tenant, pages purge.Selector, user string) (Purged, error) {
 	pages = pages.Trimmed()
+	if err := pages.CheckTyped(); err != nil {
+		return Purged{}, problem.BadRequest("%v.", err)
+	}
 	if err := s.checkHosts(t, pages); err != nil {
 		return Purged{}, err
 	}

@@ -2,8 +2,10 @@ package purge
 
 import (
 	"cmp"
+	"regexp"
 	"slices"
 	"strings"
+	"unicode"
 )
 
 // Trimmed returns s without the white space that copying and pasting leaves around a text. A URL that really ends in a
@@ -30,4 +32,22 @@ func WithTrimmed(names []string) []string {
 	return all
 }
 
-func trim(text string) string { return cmp.Or(strings.TrimSpace(text), text) }
+func trim(text string) string { return cmp.Or(strings.TrimFunc(text, isInvisible), text) }
+
+// isInvisible reports whether r is white space, or a space without width, which chat programs add. Joiners do not
+// count, because a Persian word may end in one.
+func isInvisible(r rune) bool { return unicode.IsSpace(r) || r == '\u200b' || r == '\ufeff' }
+
+// secondTarget matches the start of another URL or path in a text.
+var secondTarget = regexp.MustCompile(`\S[\s\p{Zs}]+(/|(?i:https?)://)`)
+
+// CheckTyped returns [ErrSelector] if a URL or the prefix seems to be several, such as "/a /b". As one URL, that would
+// match nothing.
+func (s Selector) CheckTyped() error {
+	for _, text := range append([]string{s.Prefix}, s.URLs...) {
+		if secondTarget.MatchString(text) {
+			return invalid("%.100q looks like several URLs; give each one by itself, or write a space as %%20", text)
+		}
+	}
+	return nil
+}

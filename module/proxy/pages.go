@@ -52,7 +52,8 @@ func planPurge(r page.Request) (page.Plan, error) {
 	if err != nil {
 		return page.Plan{}, err
 	}
-	_, err = pages.Scopes()
+	_, err = pages.Trimmed().Scopes()
+	err = cmp.Or(pages.CheckTyped(), err)
 	return page.Plan{
 		Title:   fmt.Sprintf("Purge for the tenant %q?", tenant.Name),
 		Text:    text + what + " will be purged on all nodes. The next request goes to the origin.",

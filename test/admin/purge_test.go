@@ -23,6 +23,7 @@ func TestPurgeTrimsOrRefusesWhiteSpace(t *testing.T) {
 		`POST /v1/purge {"urls":["/shop/catalog\u0020"]}`:           "application/json",
 		`POST /v1/purge {"urls":["\u0020` + page + `\n"]}`:          "application/json",
 		`POST /v1/purge {"prefix":"/shop\u00a0"}`:                   "application/json",
+		`POST /cache/purge?what=%E2%80%8B/shop/catalog%E2%80%8B`:    "text/html",
 		`POST /cache/purge?what=/shop/catalog+`:                     "text/html",
 		`POST /cache/purge?by=prefix&what=+/shop/+&tenant=Default+`: "text/html",
 	} {
@@ -32,12 +33,13 @@ func TestPurgeTrimsOrRefusesWhiteSpace(t *testing.T) {
 	o.api(`PUT /v1/tenants/blog {"hosts":["blog.test"]}`, 201, nil)
 	for _, body := range []string{
 		`{"urls":["\t"]}`, `{"tags":["\t"]}`, `{"groups":["\t"]}`, `{"urls":["/shop/catalog"],"prefix":"\t"}`,
-		`{"urls":["\thttp://blog.test/"]}`,
+		`{"urls":["\thttp://blog.test/"]}`, `{"urls":["/a\u0020/b"]}`, `{"prefix":"/a,\u0020http://shop.test/b"}`,
 	} {
 		o.api("POST /v1/purge "+body, 400, nil)
 	}
 	o.api(cacheAPI+`purge {"application":"shop","cache":"products","tags":["\t"]}`, 400, nil)
 	o.send("POST /cache/purge?by=tag&what=+", 400, "text/html")
+	o.send("POST /cache/purge?what=/a+/b", 400, "text/html")
 }
 
 func TestClearCoversAllTenants(t *testing.T) {
