@@ -45,3 +45,8 @@ func (s *Service) AwaitStopped(ctx context.Context, name string) error {
 		}
 	}
 }
+
+// HasStopped reports whether the named node has shut down gracefully, and still belongs to the embedded store.
+func (s *Service) HasStopped(name string) bool {
+	return slices.ContainsFunc(s.Members(), func(m Member) bool { return m.Name == name && m.State == Stopped })
+}

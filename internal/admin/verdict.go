@@ -110,7 +110,10 @@ func judge(nodes []Node) Verdict {
 			note(p.Name, n.Name, p.Text)
 		}
 	}
-	if slices.ContainsFunc(problems, func(p Problem) bool { return p.Name == health.NoQuorum.Name }) {
+	has := func(kind health.Kind) bool {
+		return slices.ContainsFunc(problems, func(p Problem) bool { return p.Name == kind.Name })
+	}
+	if has(health.NoQuorum) {
 		removable = nil // a removal needs a quorum too
 	}
 	for i, p := range problems {
@@ -133,6 +136,8 @@ func judge(nodes []Node) Verdict {
 		v.Ready = fmt.Sprintf("%d of %d nodes are ready%s.", ready, len(nodes), moving)
 	case ready == 1:
 		v.Ready = "1 node is ready."
+	case has(health.MemberAway): // a stopped voter is not among the nodes
+		v.Ready = fmt.Sprintf("%d nodes are ready.", ready)
 	default:
 		v.Ready = fmt.Sprintf("All %d nodes are ready.", ready)
 	}

@@ -65,3 +65,12 @@ func TestNodeBehindABrokenLinkHasNotFailed(t *testing.T) {
 		t.Errorf("headline = %q, want %q", got, want)
 	}
 }
+
+func TestNotAllNodesAreReadyWhileAVoterHasStopped(t *testing.T) {
+	n := Node{Member: cluster.Member{Name: "n1", Alive: true}}
+	n.Ready = true
+	n.Problems = []agent.Problem{{Name: health.MemberAway.Name, Text: "n3 has stopped: start it"}}
+	if got, want := judge([]Node{n, n}).Ready, "2 nodes are ready."; got != want {
+		t.Errorf("Ready = %q, want %q", got, want)
+	}
+}

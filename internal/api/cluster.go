@@ -95,6 +95,10 @@ func drain(c Call) error {
 	if err != nil {
 		return err
 	}
+	if name := c.query.Get("node"); wait && c.api.Service.HasStopped(name) { // a script may repeat the command
+		c.annotate(nameField("member", name))
+		return c.reportStop(name, nil)
+	}
 	name, err := selectedNode(c)
 	if err != nil {
 		return err
@@ -146,6 +150,11 @@ func selectedNode(c Call) (string, error) {
 	}
 	name := c.query.Get("node")
 	c.annotate(nameField("member", name))
+	if c.api.Service.HasStopped(name) {
+		return "", problem.New(http.StatusConflict, "node-failed", "The node has stopped",
+			"%s has shut down, and keeps its place in the store. Start it again or, "+
+				"if it will never return, use klatch members remove %[1]s.", name)
+	}
 	member, err := c.api.Service.Member(name)
 	if err != nil {
 		return "", problem.New(http.StatusNotFound, "node-unknown", "There is no such node",

@@ -6,6 +6,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"klatch/store/embedding"
 )
 
 func TestClusterEndpoints(t *testing.T) {
@@ -35,6 +37,16 @@ func TestDrainReportsTheResultOfTheShutdown(t *testing.T) {
 	got := r.expectProblem(http.StatusBadGateway, "drain-incomplete", http.MethodPost, "/v1/cluster/drain?wait", "")
 	if <-r.node.drained; !strings.Contains(got.text, "handover") {
 		t.Errorf("response = %s, want the node's error", got.text)
+	}
+}
+
+func TestDrainOfAStoppedVoterIsOver(t *testing.T) {
+	r := newRig(t)
+	r.node.holders = []embedding.Member{{Name: "n7", Voter: true, Departed: true}}
+	r.expect(http.StatusOK, http.MethodPost, "/v1/cluster/drain?node=n7&wait", "")
+	got := r.expectProblem(http.StatusConflict, "node-failed", http.MethodPost, "/v1/cluster/drain?node=n7", "")
+	if !strings.Contains(got.text, "has shut down") {
+		t.Errorf("response = %s, want it to say that n7 has shut down", got.text)
 	}
 }
 

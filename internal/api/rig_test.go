@@ -40,6 +40,7 @@ type fakeNode struct {
 	state   proto.NodeState
 	drained chan bool
 	result  error // of its shutdown
+	holders []embedding.Member
 }
 
 func (n *fakeNode) Name() string          { return "n1" }
@@ -50,7 +51,7 @@ func (n *fakeNode) Ready() (bool, string) {
 }
 func (n *fakeNode) Drain(waitForBalancers bool)          { n.drained <- waitForBalancers }
 func (n *fakeNode) AfterStop(report func(error))         { report(n.result) }
-func (n *fakeNode) StoreMembers() []embedding.Member     { return nil }
+func (n *fakeNode) StoreMembers() []embedding.Member     { return n.holders }
 func (n *fakeNode) DescribeStore(context.Context) string { return "The data is on n1." }
 
 type members struct{ cluster.Caller }
