@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -115,6 +116,9 @@ func notConnected(conn *pgx.ConnConfig, err error) error {
 	case conn.RequireAuth == noClearPassword && strings.Contains(err.Error(), "require_auth"):
 		advice = "the server asks for the password itself, but this node has not verified who it is: " +
 			"add sslmode=verify-full and sslrootcert=FILE to the URL or, on a trusted network, require_auth=password"
+	case !refused && requiresTLS(conn) && strings.Contains(err.Error(), "server refused TLS"):
+		advice = "the server does not offer TLS, which the URL requires: set ssl = on there or, " +
+			"on a trusted network, use sslmode=disable"
 	case errors.Is(err, context.DeadlineExceeded):
 		err = fmt.Errorf("no connection to %s: the server does not reply, or all connections are busy: %w",
 			conn.Host, err)
@@ -145,4 +149,10 @@ func notConnected(conn *pgx.ConnConfig, err error) error {
 func isUntrusted(err error) bool {
 	return errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, new(x509.HostnameError)) ||
 		errors.As(err, new(x509.UnknownAuthorityError)) || errors.As(err, new(x509.CertificateInvalidError))
+}
+
+// requiresTLS reports whether conn never falls back to a connection without TLS.
+func requiresTLS(conn *pgx.ConnConfig) bool {
+	isPlain := func(attempt *pgconn.FallbackConfig) bool { return attempt.TLSConfig == nil }
+	return conn.TLSConfig != nil && !slices.ContainsFunc(conn.Fallbacks, isPlain)
 }

@@ -140,3 +140,10 @@ func TestSystemRootsDoNotVouchForAnotherHost(t *testing.T) {
 		t.Errorf("Open for another host = %v, and the server got %q; want a refusal", err, stolen)
 	}
 }
+
+func TestServerWithoutTLSIsNamedAsTheCause(t *testing.T) {
+	_, err := meetImpostor(t, nil, "db.example", "&sslmode=require")
+	if !errors.Is(err, store.ErrInvalid) || !strings.Contains(err.Error(), "does not offer TLS") {
+		t.Errorf("Open = %v, want ErrInvalid that says that the server does not offer TLS", err)
+	}
+}
