@@ -64,7 +64,7 @@ func TestEmptyValueDoesNotEraseTheDefaultOfAList(t *testing.T) {
 		"--session.independent is empty, and would erase the default")
 	t.Setenv("KLATCH_SESSION_INDEPENDENT", "")
 	wantRefusal(t, strings.Fields("check config"), "KLATCH_SESSION_INDEPENDENT is empty", "session.independent: []")
-	if got, err := printed(t, "session.independent", "--config", "klatch.yaml"); got != "" || err != nil {
+	if got, err := printed(t, "session.independent", "--config", "klatch.yaml"); got != "[]" || err != nil {
 		t.Errorf("session.independent = %q, %v; want the file's empty list", got, err)
 	}
 }

@@ -60,6 +60,7 @@ klatch serve --print-config                # the merged settings
 
 Unknown or invalid settings keep a node from starting. So does an empty variable or flag that would erase a value,
 because it often comes from an unset shell variable. Only a listener can be turned off with an empty flag: --admin=.
+To empty a list that has a default, write [] in the file.
 A Go program reads only klatch.Config, whose Settings field takes these names.
 
 | Kind | Write | Refused, because it is ambiguous |
@@ -70,6 +71,8 @@ A Go program reads only klatch.Config, whose Settings field takes these names.
 | List | Items with commas or line breaks between them, or a repeated flag | A space or a semicolon in a key or name |
 | List of hosts or URLs | The same, or spaces or semicolons | |
 | Path, also after sqlite: | An absolute or relative one, or ~/PATH | $HOME/ and ~ann/; ~/ beside a directory named ~ |
+
+A path must not begin with a space, a quote, ${NAME} or %NAME%. If that is really its name, put ./ before it.
 
 Files are in UTF-8, or in UTF-16 with a byte order mark, and may have Windows line endings. Only the certificate files
 in a PostgreSQL URL must have no byte order mark.

@@ -117,6 +117,10 @@ func TestAmbiguousSettingsAreRefusedWithTheirCause(t *testing.T) {
 		"session.independent: a，b":              "separate the items with commas",
 		"host: *.shop.example":                  "put quotes around",
 		"admin: [::1]:7071":                     "put quotes around",
+		"session.independent:":                  "has no value",
+		"redis.protected:\n# - sess:*":          "has no value",
+		"store.url: cluster://data":             "absolute or a relative path",
+		`store.user: '"ann"'`:                   "without quotes",
 		"secret-file: ~ann/secret":              "only a shell expands ~ann",
 	} {
 		if strings.HasPrefix(line, "redis") && !hasModule("redis") {

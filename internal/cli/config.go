@@ -151,7 +151,7 @@ func readSettings(
 			emptiedBy = "--" + s.Flag()
 		}
 		_, inFile := written[s.Key]
-		if s.IsList && s.Default != "" && emptiedBy != "" && !inFile && isBlank(texts[s.Key]) {
+		if emptiedBy != "" && hasDefaultItems(schema, s.Key) && !inFile && isBlank(texts[s.Key]) {
 			problems = append(problems, erasureOfDefault(emptiedBy, s.Key))
 		}
 	}
@@ -219,6 +219,10 @@ func flatten(schema config.Schema, n *yaml.Node, key string, texts map[string]st
 	if n.Kind == yaml.SequenceNode {
 		values = n.Content
 	}
+	if n.Tag == "!!null" && hasDefaultItems(schema, key) { // as when all its items have been commented out
+		return fmt.Errorf("line %d: %s has no value: remove it for the default, or write [] for an empty list",
+			n.Line, key)
+	}
 	if len(values) > 1 && isSingleSetting(schema, key) {
 		return fmt.Errorf("line %d: %s takes one value, not a list", n.Line, key)
 	}
@@ -249,6 +253,8 @@ func WriteConfig(schema config.Schema, out io.Writer, texts map[string]string) e
 				for one := range strings.SplitSeq(text, ",") {
 					value.Content = append(value.Content, &yaml.Node{Kind: yaml.ScalarNode, Value: one})
 				}
+			} else if hasDefaultItems(schema, s.Key) {
+				value = &yaml.Node{Kind: yaml.SequenceNode} // []
 			}
 			line, err := yaml.Marshal(map[string]*yaml.Node{s.Key: value})
 			if err != nil {

@@ -80,6 +80,13 @@ func isSingleSetting(schema config.Schema, key string) bool {
 	return slices.ContainsFunc(schema.Settings(), func(s setting.Setting) bool { return s.Key == key && !s.IsList })
 }
 
+// hasDefaultItems reports whether key is a list that is not empty by default.
+func hasDefaultItems(schema config.Schema, key string) bool {
+	return slices.ContainsFunc(schema.Settings(), func(s setting.Setting) bool {
+		return s.Key == key && s.IsList && s.Default != ""
+	})
+}
+
 // isYAMLSetting reports whether key is a setting that takes a YAML document.
 func isYAMLSetting(schema config.Schema, key string) bool {
 	return slices.ContainsFunc(schema.Settings(), func(s setting.Setting) bool { return s.Key == key && s.IsYAML })

@@ -58,7 +58,7 @@ func (c *Config) coreGroups() []setting.Group {
 				Value: setting.Text(&c.Store),
 				Help: "`URL` of the shared store: sqlite:PATH (one machine), cluster:DIR (embedded in the nodes), " +
 					"postgres://HOSTS/DATABASE, etcd[s]://HOSTS, couchbase[s]://HOSTS/BUCKET or memory:"},
-			{Key: "store.user", Value: setting.Text(&c.StoreUser),
+			{Key: "store.user", Value: setting.ValidText(&c.StoreUser, "a name without quotes", isUnquoted),
 				Help: "store `user`"},
 			{Key: "store.password-file", Value: setting.Path(&c.StorePasswordFile),
 				Help: "`file` containing the store password; or set KLATCH_STORE_PASSWORD"},

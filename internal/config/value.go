@@ -147,3 +147,8 @@ func isDialable(address string) bool {
 	number, err := strconv.ParseUint(port, 10, 16)
 	return err == nil && number != 0 && !ip.IsUnspecified()
 }
+
+// isUnquoted reports whether text lacks the quotes that docker --env-file passes on as they are.
+func isUnquoted(text string) bool {
+	return !strings.HasPrefix(text, `"`) && !strings.HasPrefix(text, "'")
+}

@@ -41,7 +41,8 @@ func (s *settings) Groups() []setting.Group {
 				"volatile-ttl"},
 		{Key: "redis.protected", Default: protectedKeys, MustAgree: true,
 			Value: setting.Names(&s.protected, "patterns of keys", "write ?", parseProtected),
-			Help:  "`patterns` of session and lock keys: never evicted, and counted against --quota.sessions"},
+			Help: "`patterns` of session and lock keys: never evicted, and counted against --quota.sessions; " +
+				"the word default keeps the default ones: default,shop:sess:*"},
 	}}}
 }
 

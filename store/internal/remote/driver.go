@@ -32,6 +32,11 @@ func RegisterOpener(checker Checker, opener Opener) {
 }
 
 func parse(url string) (store.Connector, error) {
+	// sqlite://data/k.db is relative, but the path //data is absolute.
+	if rest, ok := strings.CutPrefix(url, "cluster://"); ok && !strings.HasPrefix(rest, "/") {
+		return nil, fmt.Errorf("%w: cluster:// could begin an absolute or a relative path: "+
+			"write cluster:/DIR or cluster:DIR", store.ErrInvalid)
+	}
 	dir, err := userfile.Path(strings.TrimPrefix(url, "cluster:"))
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", store.ErrInvalid, err)
