@@ -181,7 +181,8 @@ class PlainResponse {
   #endWithoutSession(end) {
     const visit = this.#visit;
     if (!visit.stored.exists || visit.failure) return end();
-    this.#res.cork?.(); // the end of the response uncorks it
+    // The end of the response uncorks it. After res.cork, Node.js 24 would send the last chunk after the final one.
+    (this.#res.stream ?? this.#res.socket)?.cork?.();
     const result = end();
     visit.pending?.then(() => visit.failure && this.#res.destroy());
     return result;
