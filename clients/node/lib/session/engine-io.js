@@ -7,6 +7,9 @@
 // application sees only the handshake's session, whatever cookies the later requests have.
 
 const BASE_URL = "http://localhost";
+// Spares other requests the parsing of their URL. A parameter's name can spell a letter with a percent sign, and the
+// parser drops tabs and line breaks.
+const MAY_NAME_TRANSPORT = /transport|%[67]|[\t\n\r]/;
 // The start of the open packet. JSONP wraps it in a call, and escapes its quotes. Version 3 puts its length first.
 const SID = /^(?:___eio\[\d*\]\(")?(?:\d+:)?0\{\\?"sid\\?":\\?"([^"\\]+)/;
 
@@ -18,7 +21,7 @@ const SID = /^(?:___eio\[\d*\]\(")?(?:\d+:)?0\{\\?"sid\\?":\\?"([^"\\]+)/;
  * @returns {{ path: string, transport: string, sid?: string } | undefined}
  */
 function engineParameters(url) {
-  if (!url?.includes("?") || !URL.canParse(url, BASE_URL)) return undefined;
+  if (!url?.includes("?") || !MAY_NAME_TRANSPORT.test(url) || !URL.canParse(url, BASE_URL)) return undefined;
   const { pathname, searchParams } = new URL(url, BASE_URL);
   const { transport, sid } = Object.fromEntries(searchParams);
   return transport ? { path: pathname, transport, sid } : undefined;
