@@ -1,5 +1,7 @@
 "use strict";
 
+const { checkOption } = require("../client/errors.js");
+
 const FOREVER = Infinity; // as long as a cache keeps anything
 
 /**
@@ -10,7 +12,7 @@ const FOREVER = Infinity; // as long as a cache keeps anything
 class KeyvStore {
   opts = {}; // Keyv's interface requires it
   /** @type {string | undefined} */
-  namespace = undefined;
+  #namespace;
   #cache;
 
   /** @param {(options: object) => import("./cache.js").Cache} createCache */
@@ -18,6 +20,17 @@ class KeyvStore {
     /** @type {(value: unknown, key: string) => string[]} */
     const tags = (value, key) => [JSON.parse(key)[0]];
     this.#cache = createCache({ ttl: FOREVER, tags });
+  }
+
+  get namespace() {
+    return this.#namespace;
+  }
+
+  /** A second Keyv would take over the keys of the first. "keyv" is the default, which NestJS replaces. */
+  set namespace(name) {
+    const named = new Set([this.#namespace, name].filter((other) => other && other !== "keyv"));
+    checkOption(named.size < 2, `the namespaces ${[...named].join(" and ")} each need a call of createKeyvStore`);
+    this.#namespace = name;
   }
 
   /** @param {string} key */

@@ -158,6 +158,14 @@ test("Keyv 6 keeps namespaces apart, and passes its TTL", async () => {
   assert.deepEqual([await users.get("k"), await pages.delete("k")], [undefined, true]);
 });
 
+test("one adapter cannot serve two namespaces", () => {
+  for (const Version of [Keyv, Keyv6]) {
+    const { store } = BACKENDS.klatch();
+    for (let i = 0; i < 2; i++) new Version({ store, namespace: "users" });
+    assert.throws(() => new Version({ store, namespace: "pages" }), /users and pages each need/);
+  }
+});
+
 test("NestJS serves its pages while klatch is down", async (t) => {
   const p = await startProcess(t, node);
   const db = { loads: 0, 1: "first" };
