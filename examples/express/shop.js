@@ -41,10 +41,10 @@ app.get("/readyz", (req, res) => res.sendStatus(existsSync("/tmp/draining") ? 50
 app.use(express.static("public", { maxAge: "10m" }));
 
 app.use(express.urlencoded());
-app.use(caches.middleware()); // a page asks klatch once what has been invalidated, however many prices it shows
 app.use(
   store.middleware({ secret, resave: false, saveUninitialized: false, cookie: { sameSite: "lax", secure: "auto" } }),
 );
+app.use(caches.middleware()); // after the sessions, whose read also tells a page which prices have changed
 
 function withoutDevices(error) {
   console.warn(`Showing the page without devices: ${error.message}`);

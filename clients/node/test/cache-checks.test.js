@@ -8,19 +8,12 @@ const { describe, test } = require("node:test");
 const express = require("express");
 const fastq = require("fastq");
 const Pool = require("pg-pool");
-const { DOWN, counted, gate, never, slowLoad, startProcess, until } = require("./cache-process.js");
+const { DOWN, counted, gate, never, slowLoad, startProcess, stopClock, until } = require("./cache-process.js");
 const { withControl } = require("./controls.js");
 const { listen, send, set, startSite } = require("./site.js");
 
 const { servers } = withControl();
 const start = (t, options) => startProcess(t, servers.node, options);
-
-/** Stops the clock by which checks age, so that none expires by itself. Returns a function that advances it. */
-function stopClock(t) {
-  let now = Math.ceil(performance.now());
-  t.mock.method(performance, "now", () => now);
-  return (ms) => (now += ms);
-}
 
 function onRedis(t) {
   const { client } = servers.redis;
@@ -179,6 +172,7 @@ describe("a check", { timeout: 60_000 }, () => {
     test(`a read loads its value while its ${operation} still hangs`, async (t) => {
       const p = await start(t);
       await p.cache.get("other", () => 0);
+      if (operation === "check") await p.cache.get("k", () => 0); // a miss would carry the check
       stopClock(t);
       const before = p.calls[operation];
       const released = gate();

@@ -15,11 +15,11 @@ const NO_SOCKETS = "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n";
 
 /**
  * Starts a process of the test's application. A proxy counts its `calls` by operation. `fault(operation)` may return a
- * problem to respond with, and `hold(operation)` a promise for which the node's response waits. Without
- * `sockets`, the calls are HTTP requests.
+ * problem to respond with, and `hold(operation, response)` a promise for which the node's response waits. The call itself
+ * waits for `delay(operation, body)`. Without `sockets`, the calls are HTTP requests.
  */
 async function startProcess(t, node, options, { sockets = true } = {}) {
-  const p = { calls: {}, lines: [], url: node.url, fault() {}, hold() {} };
+  const p = { calls: {}, lines: [], url: node.url, fault() {}, hold() {}, delay() {} };
   async function forward(req, res) {
     if (req.url === "/readyz") return res.end("{}");
     const operation = req.url.split("/").at(-1);
@@ -28,8 +28,9 @@ async function startProcess(t, node, options, { sockets = true } = {}) {
       const body = await text(req);
       const fault = p.fault(operation);
       if (fault) return res.writeHead(fault.status).end(JSON.stringify(fault));
+      await p.delay(operation, body && JSON.parse(body));
       const response = await send(p.url + req.url, { method: req.method, headers: req.headers }, body);
-      await p.hold(operation);
+      await p.hold(operation, response);
       res.writeHead(response.status, response.headers).end(response.body);
     } catch {
       res.destroy(); // a call in the background has outlived the test
@@ -47,6 +48,13 @@ async function startProcess(t, node, options, { sockets = true } = {}) {
     return p.caches.middleware()({}, res, () => handler(res).finally(() => (res.writableEnded = true)));
   };
   return p;
+}
+
+/** Stops the clock by which checks age, so that none expires by itself. Returns a function that advances it. */
+function stopClock(t) {
+  let now = Math.ceil(performance.now());
+  t.mock.method(performance, "now", () => now);
+  return (ms) => (now += ms);
 }
 
 function gate() {
@@ -76,4 +84,4 @@ async function until(condition) {
   }
 }
 
-module.exports = { DOWN, counted, gate, never, slowLoad, startProcess, until };
+module.exports = { DOWN, counted, gate, never, slowLoad, startProcess, stopClock, until };

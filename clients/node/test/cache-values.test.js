@@ -3,6 +3,8 @@
 // What a cached value comes back as, which tags it has, and who shares it.
 
 const assert = require("node:assert/strict");
+const { parse } = require("node:querystring");
+const { Readable } = require("node:stream");
 const { after, before, test } = require("node:test");
 const { runInNewContext } = require("node:vm");
 const { KlatchStore } = require("connect-klatch");
@@ -10,6 +12,7 @@ const { KlatchCaches } = require("connect-klatch/cache");
 const { encode } = require("../lib/cache/json.js");
 const { Scopes } = require("../lib/cache/scopes.js");
 const { never, startProcess } = require("./cache-process.js");
+const { mockTimeouts } = require("./fake-nodes.js");
 const { send, startNode } = require("./site.js");
 
 let node;
@@ -25,6 +28,8 @@ test("a Set, a Map, a Buffer and a typed array come back as they were", async (t
     new Map([[{ id: 1 }, new Set([Buffer.alloc(0), null])]]),
     Buffer.from("a slice of it").subarray(2, 7),
     [new Float64Array([0.1, NaN, 3]).subarray(1), new Uint8Array([1]), new BigInt64Array([-1n])],
+    { limit: Infinity, floor: -Infinity, average: NaN, all: new Set([NaN, Infinity, null]) },
+    Infinity,
   ];
   for (const [key, value] of values.entries()) {
     assert.deepEqual(await a.cache.get(key, () => value), value);
@@ -60,7 +65,15 @@ test("a Date comes back as a string, as from JSON on Redis", async (t) => {
 test("a value that would lose its contents is refused, and changes nothing", async (t) => {
   const { cache } = await startProcess(t, node);
   await cache.set("k", "kept");
-  for (const part of [/a/, new Error("e"), Promise.resolve(), new ArrayBuffer(1), new Map().keys()]) {
+  class Money {
+    #cents = 7;
+    get cents() {
+      return this.#cents;
+    }
+  }
+  const parts = [/a/, new Error("e"), Promise.resolve(), new ArrayBuffer(1), new Map().keys(), 7n, new Money()];
+  parts.push(new URLSearchParams("a=1"), new Response("body"), new Headers(), new WeakRef(t), Readable.from([]));
+  for (const part of parts) {
     const refusal = { name: "TypeError", message: /property "part"/ };
     await assert.rejects(cache.set("k", [{ part }]), refusal);
     await assert.rejects(
@@ -68,7 +81,28 @@ test("a value that would lose its contents is refused, and changes nothing", asy
       refusal,
     );
   }
+  await assert.rejects(cache.set("k", never), /cannot be of type Function/);
   assert.equal(await cache.get("k"), "kept");
+});
+
+test("an empty object stays empty, whatever has made it", () => {
+  class Filter {}
+  for (const empty of [new Filter(), Object.create(null), runInNewContext("({})"), parse("")]) {
+    assert.deepEqual(JSON.parse(encode([empty, new Number(7)])), [{}, 7]);
+  }
+});
+
+test("a load that reads its own key does not wait for itself, and its own result is kept", async (t) => {
+  const [a, b] = await startTwo(t);
+  mockTimeouts(t);
+  const inner = () => a.cache.get("other", () => a.cache.get("k", () => 1));
+  assert.equal(await a.cache.get("k", async () => (await inner()) + 1), 2);
+  for (const p of [a, b]) assert.equal(await p.cache.get("k", never), 2);
+});
+
+test("a value without a list of tags has none", async (t) => {
+  const { cache } = await startProcess(t, node, { tags: (product) => product?.tags });
+  assert.deepEqual([await cache.get(1, () => null), await cache.get(1, never)], [null, null]);
 });
 
 test("a client that knows only JSON neither gets a stand-in, nor shares an emptied Set", async (t) => {

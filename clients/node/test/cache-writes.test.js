@@ -6,11 +6,13 @@ const assert = require("node:assert/strict");
 const { after, before, describe, test } = require("node:test");
 const { KlatchStore, MemoryStore } = require("connect-klatch");
 const { KlatchCaches, KlatchError } = require("connect-klatch/cache");
-const { DOWN, counted, gate, never, startProcess, until } = require("./cache-process.js");
-const { startNode } = require("./site.js");
+const { DOWN, counted, gate, never, startProcess, stopClock, until } = require("./cache-process.js");
+const { mockTimeouts } = require("./fake-nodes.js");
+const { login, startNode, startSite } = require("./site.js");
 const { grants } = require("../lib/client/grants.js");
 
 const LARGEST = "x".repeat((900 << 10) - 2); // its JSON has two quotes
+const KILOBYTE = "x".repeat(1_024);
 const SILENT = { info() {}, warn() {} };
 
 let node;
@@ -234,6 +236,75 @@ describe("a set after a miss", { timeout: 60_000 }, () => {
   });
 });
 
+describe("a fill", { timeout: 60_000 }, () => {
+  const LATER_CALLS = {
+    get: [(cache) => cache.get("k"), "loaded"],
+    set: [(cache) => cache.set("k", "written"), "written"],
+    delete: [(cache) => cache.delete("k").then(assert.ok), undefined],
+  };
+  for (const [name, [call, want]] of Object.entries(LATER_CALLS)) {
+    test(`does not hold up its read, and precedes a later ${name}`, async (t) => {
+      const [a, b] = await startTwo(t, { maxBytes: 1 }); // so that each read asks the owner
+      const released = gate();
+      const order = [];
+      a.delay = async (operation) => {
+        if (operation === "fill") await released;
+        if (operation !== "check") order.push(operation);
+      };
+      assert.equal(await a.request(() => a.cache.get("k", () => "loaded")), "loaded");
+      const later = call(a.cache);
+      await a.cache.invalidate("other");
+      await a.cache.invalidate("other");
+      released.open();
+      assert.equal(await later, name === "get" ? want : undefined);
+      assert.deepEqual(order, ["get", "invalidate", "invalidate", "fill", name === "get" ? "get" : "put"]);
+      assert.equal(await b.cache.get("k"), want);
+    });
+  }
+
+  for (const [name, value, run] of [
+    ["of an integer", 7, (p, read) => p.request(read)],
+    ["outside a request", "value", (p, read) => read()],
+  ]) {
+    test(`${name} has arrived when its read returns`, async (t) => {
+      const [a, b] = await startTwo(t);
+      let isFilled = false;
+      a.hold = (operation) => (isFilled ||= operation === "fill");
+      await run(a, () => a.cache.get("k", () => value));
+      assert.deepEqual([isFilled, await b.cache.get("k")], [true, value]);
+    });
+  }
+
+  for (const [cause, operation, fault] of [
+    ["a private miss", "get", { status: 200, items: [{ status: "load", private: true }] }],
+    ["a failed get", "get", DOWN],
+    ["a failed check", "check", DOWN],
+  ]) {
+    test(`is not sent after ${cause}, and the value is not kept`, async (t) => {
+      const p = await startProcess(t, node);
+      const advance = stopClock(t);
+      await p.request(async () => {
+        await p.cache.get("other");
+        advance(3_000);
+        p.fault = (name) => name === operation && fault;
+        assert.equal(await p.cache.get("k", () => 1), 1);
+      });
+      p.fault = () => {};
+      await p.cache.set("other", 1);
+      await until(async () => (await p.cache.get("other")) === 1);
+      assert.deepEqual([await p.cache.get("k"), p.calls.fill], [undefined, undefined]);
+    });
+  }
+
+  test("that comes second makes its process take the first one's value", async (t) => {
+    const [a, b] = await startTwo(t);
+    // As after a lease has run out, both processes are told to load.
+    b.fault = (operation) => operation === "get" && b.calls.get === 1 && { status: 200, items: [{ status: "load" }] };
+    assert.deepEqual([await a.cache.get("k", () => 1), await b.cache.get("k", () => 2)], [1, 2]);
+    for (const p of [a, b]) assert.equal(await p.cache.get("k", never), 1);
+  });
+});
+
 describe("a large value", { timeout: 60_000 }, () => {
   const connections = {
     async "a WebSocket"(t) {
@@ -266,21 +337,67 @@ describe("a large value", { timeout: 60_000 }, () => {
 });
 
 describe("under Promise.all", { timeout: 120_000 }, () => {
-  const KEYS = range(20_000);
+  const KEYS = range(Number(process.env.KLATCH_TEST_KEYS ?? 20_000));
 
-  test("20,000 invalidations take few calls, and leave room for a session's", async (t) => {
+  for (const [operation, calls, call] of [
+    ["invalidate", 4, (cache, key) => cache.invalidate(key)],
+    ["get", 8, (cache, key) => cache.get(key, () => "value")],
+    ["put", 16, (cache, key) => cache.set(key, "value")],
+  ]) {
+    test(`a login does not wait for ${KEYS.length} keys of ${operation}`, async (t) => {
+      const site = await startSite(t, node);
+      const caches = new KlatchCaches({ application: t.name, store: site.store });
+      t.after(() => caches.close());
+      const cache = caches.create("test");
+      await cache.get("first");
+      site.calls.length = 0;
+      mockTimeouts(t);
+      stopClock(t);
+      const sent = () => site.calls.filter(({ line }) => line.endsWith(operation)).length;
+      const released = gate();
+      site.hold = ({ line }) => line.endsWith(operation) && released;
+      const all = Promise.all(KEYS.map((key) => call(cache, key)));
+      await until(() => sent() === calls);
+      const browser = site.browser();
+      await browser.visit(login("ann"));
+      assert.deepEqual([await browser.values(), sent()], [{ user: "ann" }, calls]);
+      released.open();
+      await all;
+      assert.equal(sent(), Math.ceil(KEYS.length / (operation === "invalidate" ? 1_024 : 500)));
+    });
+  }
+
+  for (const [name, operation, call] of [
+    ["getMany", "get", (store, cache, keys) => cache.getMany(keys, () => new Map())],
+    ["Keyv's getMany", "get", (store, cache, keys) => store.getMany(keys)],
+    ["Keyv's setMany", "put", (store, cache, keys) => store.setMany(keys.map((key) => ({ key, value: KILOBYTE })))],
+    ["Keyv's deleteMany", "put", (store, cache, keys) => store.deleteMany(keys)],
+  ]) {
+    test(`${name} of 1,000 keys takes one round trip`, async (t) => {
+      const p = await startProcess(t, node);
+      await p.cache.get("first");
+      p.calls = {};
+      mockTimeouts(t);
+      p.hold = () => until(() => p.calls[operation] >= 2);
+      await call(p.caches.createKeyvStore("keyv"), p.cache, range(1_000));
+      assert.deepEqual([p.calls[operation], p.calls.check], [2, undefined]);
+    });
+  }
+
+  test("an invalidation names its caches", async (t) => {
+    const p = await startProcess(t, node);
+    const bodies = [];
+    p.delay = (operation, body) => bodies.push(body);
+    const other = p.caches.create("other");
+    await Promise.all([p.cache.invalidate(1, 2), other.invalidateTag("tag")]);
+    await Promise.all([p.cache.invalidateAll(), other.invalidateAll()]);
+    assert.deepEqual(bodies[0].caches, bodies[1].scopes);
+  });
+
+  test("the last of many invalidations reaches another process", async (t) => {
     const [a, b] = await startTwo(t);
     await b.cache.get(KEYS.at(-1), () => "old");
-    const released = gate();
-    t.after(released.open);
-    a.hold = (operation) => operation === "invalidate" && released;
-    const all = Promise.all(KEYS.map((key) => a.cache.invalidate(key)));
-    await until(() => a.calls.invalidate === 4);
-    await a.cache.get("another call", () => 0);
-    assert.equal(a.calls.invalidate, 4);
-    released.open();
-    await all;
-    assert.equal(a.calls.invalidate, 20);
+    await Promise.all(KEYS.map((key) => a.cache.invalidate(key)));
     assert.equal(await b.cache.get(KEYS.at(-1), () => "new"), "new");
   });
 

@@ -181,6 +181,7 @@ module.exports = {
   fakeNode,
   hang,
   json,
+  mockTimeouts,
   ok,
   problem,
   refuse,

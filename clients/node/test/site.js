@@ -70,13 +70,13 @@ async function send(url, options, body) {
 /**
  * Starts an application whose requests run the handlers that the test passes to `visit`. A proxy records its calls to
  * the node in `calls`. `fault(call)` may return a status or a problem to respond with, or "drop" to lose the node's
- * response. A `plain` site uses `session({ store })` instead of the middleware. With `passport: false`, it has no
- * Passport.
+ * response. A call waits for `delay(call)`, and its response for `hold(call, response)`, which may also change it. A
+ * `plain` site uses `session({ store })` instead of the middleware. With `passport: false`, it has no Passport.
  */
 async function startSite(t, node, settings = {}) {
   const { express = require("express"), plain, store, session, before = [], after = [], ...rest } = settings;
   const { passport: hasPassport = true, ...options } = rest;
-  const site = { calls: [], errors: [], warnings: [], handlers: [], fault: () => {} };
+  const site = { calls: [], errors: [], warnings: [], handlers: [], fault: () => {}, delay: () => {}, hold: () => {} };
   const proxy = await listen(t, forward, (upgrade) => acceptSocket(upgrade, forward));
   async function forward(req, res) {
     const { method, url, headers, socket } = req;
@@ -88,8 +88,10 @@ async function startSite(t, node, settings = {}) {
       const fault = site.fault(call);
       if (typeof fault === "number") return res.writeHead(fault).end();
       if (fault?.status) return res.writeHead(fault.status).end(JSON.stringify(fault));
+      await site.delay(call);
       const response = await send(node.url + url, { method, headers }, call.body);
       call.turn = response.headers["klatch-turn"];
+      await site.hold(call, response);
       if (fault === "drop") return res.destroy();
       res.writeHead(response.status, response.headers).end(response.body);
     } catch {

@@ -22,6 +22,8 @@ function redisClient() {
   return redis.createSentinel({ name: "sessions", sentinelRootNodes });
 }
 
+let klatchStore;
+
 function sessions() {
   const options = { secret: "the same on all instances", resave: false, saveUninitialized: false };
   if (SESSIONS === "memory") return require("express-session")(options);
@@ -40,7 +42,8 @@ function sessions() {
   const { KlatchStore } = require("../../../clients/node");
   const application = APPLICATION || "default";
   if (SESSIONS === "plain") return require("express-session")({ ...options, store: new KlatchStore({ application }) });
-  return new KlatchStore({ application, lockPaths: ["/locked"] }).middleware(options);
+  klatchStore = new KlatchStore({ application, lockPaths: ["/locked"] });
+  return klatchStore.middleware(options);
 }
 
 const microseconds = () => Math.round((performance.timeOrigin + performance.now()) * 1000);
@@ -116,12 +119,13 @@ passport.deserializeUser((id, done) => done(null, { id }));
 
 const app = express();
 app.get(["/readyz", "/style.css"], (req, res) => res.end());
-if (CACHES) app.use(require("./cache.cjs"));
 app.use((req, res, next) => {
   res.locals.came = microseconds();
   next();
 });
-app.use(sessions(), passport.session());
+app.use(sessions());
+if (CACHES) app.use(require("./cache.cjs")(klatchStore));
+app.use(passport.session());
 app.get("/app", route(read));
 app.post("/app", route(create));
 app.delete("/app", route(destroy));

@@ -4,9 +4,7 @@
 const { Router } = require("express");
 const { KlatchCaches } = require("../../../clients/node/lib/cache");
 
-const caches = new KlatchCaches({ application: "test" });
-const options = { tags: (value) => value.tags };
-const byName = new Map(process.env.CACHES.split(",").map((name) => [name, caches.create(name, options)]));
+const byName = new Map();
 
 const commands = {
   async get(cache, [key], load) {
@@ -47,4 +45,10 @@ async function handle(req, res) {
   res.end();
 }
 
-module.exports = Router().get("/cache/job", handle).get("/cache/request", caches.middleware(), handle);
+// The caches share the connections of the sessions' store, so that the read of a session carries their check.
+module.exports = (store) => {
+  const caches = new KlatchCaches({ application: "test", store });
+  for (const name of process.env.CACHES.split(","))
+    byName.set(name, caches.create(name, { tags: (value) => value.tags }));
+  return Router().get("/cache/job", handle).get("/cache/request", caches.middleware(), handle);
+};

@@ -1,6 +1,6 @@
 "use strict";
 
-const MAX_BYTES = 200 << 10; // of the items of one call, as JSON; a larger item goes alone
+const MAX_BYTES = 1_000 << 10; // of the items of one call, as JSON; a larger item goes alone
 
 /**
  * Combines items into calls, of which only a few are in flight. An item that has to wait joins the next call with the
@@ -10,7 +10,7 @@ const MAX_BYTES = 200 << 10; // of the items of one call, as JSON; a larger item
  * @template Header, Item, Result
  */
 class Batches {
-  #limits;
+  #options;
   #send;
   #calls = 0;
   /** @type {Map<string, { items: Item[], bytes: number, results: Promise<Result[]> }>} */
@@ -19,32 +19,37 @@ class Batches {
   #waiting = []; // the batches that wait for a call to end, the oldest first
 
   /**
-   * @param {{ calls: number, items: number }} limits how many calls may be in flight, and how many items each may have
+   * `calls` is how many calls may be in flight, and `items` how many items each may have. With `failed`, that is the
+   * result of each item of a batch that has failed, and `add` never throws.
+   *
+   * @param {{ calls: number, items: number, sizeOf?: (item: Item) => number, failed?: Result }} options
    * @param {(header: Header, items: Item[]) => Promise<Result[]>} send makes a call, and returns a result for each item
    */
-  constructor(limits, send) {
-    this.#limits = limits;
+  constructor(options, send) {
+    this.#options = options;
     this.#send = send;
   }
 
   /**
-   * Sends an item in a call that has not begun yet, and returns its result.
+   * Sends items in calls that have not begun yet, and returns their results.
    *
    * @param {Header} header
-   * @param {Item} item
+   * @param {Item[]} items
    */
-  async add(header, item, bytes = 0) {
+  async add(header, items) {
     const group = JSON.stringify(header);
-    let batch = this.#open.get(group);
-    if (!batch || batch.items.length === this.#limits.items || batch.bytes + bytes > MAX_BYTES) {
-      /** @type {Item[]} */
-      const items = [];
-      batch = { items, bytes: 0, results: this.#run(group, header, items) };
-      this.#open.set(group, batch);
+    /** @type {{ results: Promise<Result[]>, start: number, end: number }[]} */
+    const parts = []; // where the items are in their batches
+    for (const item of items) {
+      const batch = this.#batchWithRoom(group, header, this.#options.sizeOf?.(item) ?? 0);
+      const end = batch.items.push(item);
+      const part = parts.at(-1);
+      if (part?.results === batch.results) part.end = end;
+      else parts.push({ results: batch.results, start: end - 1, end });
     }
-    batch.bytes += bytes;
-    const index = batch.items.push(item) - 1;
-    return (await batch.results)[index];
+    if (parts.length === 1) return (await parts[0].results).slice(parts[0].start, parts[0].end);
+    const results = await Promise.all(parts.map((part) => part.results));
+    return parts.flatMap(({ start, end }, i) => results[i].slice(start, end));
   }
 
   /**
@@ -54,6 +59,25 @@ class Batches {
    */
   failWaiting(error) {
     for (const { reject } of this.#waiting.splice(0)) reject(error);
+  }
+
+  /**
+   * @param {string} group
+   * @param {Header} header
+   * @param {number} bytes are counted as part of the batch
+   */
+  #batchWithRoom(group, header, bytes) {
+    let batch = this.#open.get(group);
+    if (!batch || batch.items.length === this.#options.items || batch.bytes + bytes > MAX_BYTES) {
+      /** @type {Item[]} */
+      const items = [];
+      const { failed } = this.#options;
+      const results = this.#run(group, header, items);
+      batch = { items, bytes: 0, results: failed ? results.catch(() => items.map(() => failed)) : results };
+      this.#open.set(group, batch);
+    }
+    batch.bytes += bytes;
+    return batch;
   }
 
   /**
@@ -77,7 +101,7 @@ class Batches {
   }
 
   async #takeRoom() {
-    if (this.#calls < this.#limits.calls) this.#calls++;
+    if (this.#calls < this.#options.calls) this.#calls++;
     else await new Promise((resolve, reject) => this.#waiting.push({ resolve, reject }));
   }
 }

@@ -56,7 +56,7 @@ class Cache {
     this.#tags = tags;
     this.#scopes = new Scopes(application, name);
     this.#entries = new LRUCache({ maxSize: maxBytes, sizeCalculation: sizeOf });
-    this.#counter = parts.checks.counterOf(name);
+    this.#counter = parts.checks.hits.counterOf(name);
     this.#requests = parts.requests;
     this.#checks = parts.checks;
     this.#owners = parts.owners;
@@ -69,9 +69,10 @@ class Cache {
     const id = textOf("key", key);
     checkOption(load === undefined || typeof load === "function", "get needs a function that loads the value");
     const request = this.#requests.current();
-    const check = this.#checks.of(request);
+    const rides = this.#checks.canRide(request) && this.#needsGet(id);
+    const check = rides ? this.#checks.ride(request) : this.#checks.of(request);
     const { firstCheck } = request;
-    if (!check.ended) await check.done;
+    if (!rides && !(check.ended && firstCheck.ended)) await Promise.all([check.done, firstCheck.done]);
     const hit = this.#hit(id, check);
     if (hit) return decode(hit.text);
     if (!load) return this.#find(id, request, check);
@@ -85,9 +86,10 @@ class Cache {
     checkOption(typeof load === "function", "getMany needs a function that loads the values");
     const pairs = keys.map((key) => [textOf("key", key), key]);
     const request = this.#requests.current();
-    const check = this.#checks.of(request);
+    const rides = pairs.length > 0 && this.#checks.canRide(request) && pairs.every(([id]) => this.#needsGet(id));
+    const check = rides ? this.#checks.ride(request) : this.#checks.of(request);
     const { firstCheck } = request;
-    if (!check.ended) await check.done;
+    if (!rides && !(check.ended && firstCheck.ended)) await Promise.all([check.done, firstCheck.done]);
     const entries = await this.#read(new Map(pairs), request, check, firstCheck, load);
     return new Map(pairs.map(([id, key]) => [key, decode(entries.get(id).text)]));
   }
@@ -192,18 +194,26 @@ class Cache {
     this.#hasWarned = true;
   }
 
+  /** Reports whether a read of a key will send a get at once, whatever its check says. */
+  #needsGet(id) {
+    if (this.#entries.has(id) || this.#flights.has(id)) return false;
+    return this.#writes.isIdle || this.#writes.inFlight([this.#scopes.ofKey(id)]).length === 0;
+  }
+
   /** Returns the owner's value of a key, for a read without a load function. */
   async #find(id, request, check) {
     const scopes = [this.#scopes.all, this.#scopes.ofKey(id)];
-    const isFlushed = check.purges && (await this.#writes.flush(scopes[1]));
-    // A delete that the request has not awaited may just have ended. It must not drop the set after this miss.
-    if (isFlushed) check = this.#checks.of(request);
-    if (!check.ended) await check.done;
-    let failed = true;
-    if (isFlushed && check.purges) {
-      const { purges } = this.#checks;
-      const [item] = await this.#owners.get(this.#header(), [scopes[1]], false);
-      const entry = this.#entryOf(item, scopes, purges);
+    const [write] = check.purges ? this.#writes.inFlight([scopes[1]]) : [];
+    let failed = false;
+    if (write) {
+      failed = !(await unlessOverdue(write).catch(() => undefined));
+      // A delete that the request has not awaited may just have ended. It must not drop the set after this miss.
+      if (!failed) check = this.#checks.of(request);
+      await check.done;
+    }
+    if (!failed) {
+      const [item] = await this.#owners.get(this.#name, [scopes[1]], check);
+      const entry = this.#entryOf(item, scopes);
       if (entry && this.#isValid(entry)) this.#entries.set(id, entry);
       if (entry) return decode(entry.text);
       failed = Boolean(item.failed);
@@ -254,16 +264,22 @@ class Cache {
     for (let firstRound = true; entries.size < keys.size; firstRound = false) {
       const own = [];
       const joined = [];
+      const nested = []; // the keys whose own load is reading them, and must not wait for itself
       for (const [id, key] of keys) {
         const entry = entries.get(id) ?? this.#hit(id, check) ?? this.#unkept(id, request, check);
         const flight = unshared.has(id) ? undefined : this.#flights.get(id);
         if (entry) entries.set(id, entry);
+        else if (flight?.isLoadingCaller) nested.push(Flight.nestedIn(flight));
         else if (flight && this.#isWorthJoining(flight, check, moment, firstCheck, firstRound)) joined.push(flight);
         else own.push(this.#begin(key, id, firstCheck));
       }
-      await Promise.all([this.#fly(own, check, firstCheck, load), ...joined.map((flight) => flight.wait(firstCheck))]);
+      const steps = joined.map((flight) => flight.wait(firstCheck));
+      if (own.length > 0) steps.push(this.#fly(own, check, firstCheck, load));
+      if (nested.length > 0) steps.push(this.#run(nested, firstCheck, load));
+      if (steps.length > 0) await Promise.all(steps);
+      if (!request.work) await this.#owners.filling(own.map(({ scopes }) => scopes[1])); // a script may exit next
 
-      for (const flight of own) {
+      for (const flight of own.concat(nested)) {
         if (flight.failed) throw flight.error;
         entries.set(flight.id, flight.entry);
         if (check.purges && request.check === check && !flight.private && !this.#isValid(flight.entry)) {
@@ -274,7 +290,7 @@ class Cache {
         }
       }
       for (const flight of joined) {
-        const satisfies = flight.satisfies(check, moment);
+        const satisfies = flight.satisfies(check, firstCheck, moment);
         if (satisfies && flight.failed) throw flight.error;
         if (flight.fetched && flight.private) {
           unshared.add(flight.id);
@@ -290,10 +306,11 @@ class Cache {
   /** Decides whether a request waits for another one's flight, instead of starting its own. */
   #isWorthJoining(flight, check, moment, firstCheck, firstRound) {
     if (flight.overdue) return false;
-    if (flight.satisfies(check, moment)) return true;
+    if (flight.satisfies(check, firstCheck, moment)) return true;
     // The flight is older than the request, so an invalidation may make its result useless. A request that has already
     // waited in vain does not risk that again.
     if (!firstRound) return false;
+    if (!flight.firstCheck.ended) return true;
     // If the key is known to be invalidated, a new flight is better, unless its result could not be kept either. That
     // is so in an outage, in which waiting lets the requests share the next load.
     return this.#mayBeValid(flight.scopes, flight.firstCheck) || !this.#mayBeValid(flight.scopes, firstCheck);
@@ -308,12 +325,11 @@ class Cache {
 
   /** Ends each of the flights, with the owner's value or with a load. It does not throw. */
   async #fly(flights, check, firstCheck, load) {
-    if (!check.purges) return this.#load(flights, firstCheck, load);
     const loads = [];
     // The first get does not wait. It can then share a call, and no process waits while others wait for its loads.
     for (let wait = false; flights.length > 0; wait = true) {
       const began = performance.now();
-      const { pending, missing } = await this.#fetch(flights, firstCheck, wait);
+      const { pending, missing } = await this.#fetch(flights, check, firstCheck, wait);
       loads.push(this.#load(missing, firstCheck, load));
       const pause = began + POLL_MS - performance.now();
       if (wait && pending.length === flights.length && pause > 0) await sleep(pause);
@@ -323,15 +339,15 @@ class Cache {
   }
 
   /** Asks the owners once. Returns the flights that another process is loading, and those that this one must load. */
-  async #fetch(flights, firstCheck, wait) {
-    const { purges } = this.#checks;
+  async #fetch(flights, check, firstCheck, wait) {
     const keys = flights.map(({ scopes }) => scopes[1]);
-    const items = await this.#owners.get(this.#header(firstCheck), keys, wait);
+    const items = await this.#owners.get(this.#name, keys, check, firstCheck, wait);
     const pending = [];
     const missing = [];
     flights.forEach((flight, i) => {
-      const entry = this.#entryOf(items[i], flight.scopes, purges);
+      const entry = this.#entryOf(items[i], flight.scopes);
       flight.fetched = Boolean(entry);
+      flight.undecodable = !entry && items[i].status === "hit";
       flight.private = Boolean(items[i].private);
       if (entry) this.#succeed(flight, entry);
       else if (items[i].status === "pending") pending.push(flight);
@@ -344,29 +360,37 @@ class Cache {
    * Returns the entry for an owner's hit, or undefined if there is none to use. The read that has sent the get may use
    * the entry even if it is outdated on arrival, since it was the key's value during that read.
    */
-  #entryOf(item, keyScopes, purges) {
+  #entryOf(item, keyScopes) {
     const text = item.status === "hit" ? textOfHit(item) : undefined;
     if (text === undefined) return undefined;
-    const { tags = [], epoch = 0, ttlMs } = item;
+    const { tags = [], purges, epoch = 0, ttlMs } = item;
     const scopes = [...keyScopes, ...tags];
     if (this.#invalidations.haveFailed(scopes) || this.#checks.purges.isUnstored(scopes)) return undefined;
     return new Entry(text, scopes, item.private ? undefined : purges, epoch, Math.min(ttlMs, this.#ttlMs));
   }
 
-  /** Runs the load function, ends the flights, and reports the results to the owners. */
-  async #load(flights, firstCheck, load) {
-    if (flights.length === 0) return;
+  /** Runs the load function, and ends the flights. */
+  async #run(flights, firstCheck, load) {
     try {
-      const entries = this.#encode(flights, await load(flights.map(({ key }) => key)), firstCheck);
+      const entries = this.#encode(flights, await Flight.load(flights, load), firstCheck);
       flights.forEach((flight, i) => this.#succeed(flight, entries[i]));
     } catch (error) {
       for (const flight of flights) this.#fail(flight, error);
     }
-    if (!firstCheck.purges || firstCheck.purges !== this.#checks.purges) return;
-    const results = flights.map(({ scopes, entry }) => {
-      return { key: scopes[1], text: entry?.text, tags: entry?.scopes.slice(2), ttlMs: this.#ttlMs };
+  }
+
+  /** Like #run, but also reports the results to the owners. */
+  async #load(flights, firstCheck, load) {
+    if (flights.length === 0) return;
+    await this.#run(flights, firstCheck, load);
+    // An owner may write a private key without a purge, so it could not tell that a write has overtaken the load.
+    const shared = flights.filter((flight) => !flight.private);
+    if (shared.length === 0 || firstCheck.purges !== this.#checks.purges) return;
+    const results = shared.map(({ id, scopes, entry, undecodable }) => {
+      const onConflict = undecodable ? undefined : () => this.#entries.peek(id) === entry && this.#entries.delete(id);
+      return { key: scopes[1], text: entry?.text, tags: entry?.scopes.slice(2), ttlMs: this.#ttlMs, onConflict };
     });
-    this.#owners.fill(this.#header(firstCheck), results);
+    await this.#owners.fill(this.#name, firstCheck, results);
   }
 
   /** Returns the entry of each flight, given the result of the load function. */
@@ -382,16 +406,9 @@ class Cache {
 
   /** Returns the scopes of a value's tags. */
   #tagsOf(value, key) {
-    const tags = this.#tags(value, key);
+    const tags = this.#tags(value, key) ?? [];
     checkOption(Array.isArray(tags), "tags must be a function that returns an array");
     return this.#scopes.ofTags(tags);
-  }
-
-  /** Returns the fields that a get shares with a fill. A get that no fill follows has no `firstCheck`. */
-  #header(firstCheck) {
-    const { purges } = this.#checks;
-    const { source, epoch } = purges;
-    return { cache: this.#name, source, epoch, since: firstCheck?.purges === purges ? firstCheck.epoch : undefined };
   }
 
   #succeed(flight, entry) {

@@ -3,80 +3,50 @@
 const { setImmediate: nextTurn } = require("node:timers/promises");
 const { inBackground } = require("../client/context.js");
 const { grants } = require("../client/grants.js");
+const { Check } = require("./check.js");
+const { Hits } = require("./hits.js");
 const { unlessOverdue, whenOverdue } = require("./overdue.js");
-const { Purges } = require("./purges.js");
+const { Purges, parseHeader } = require("./purges.js");
 
 // A request may rely on a check for ten times its duration, within these bounds. So a request that polls sees a change
-// soon, and spends at most a tenth of its time on checks.
+// soon, and spends at most a tenth of its time on checks. A carried check gets the least, since its call may have waited.
 const COVER_FACTOR = 10;
 const MIN_COVER_MS = 100;
 const MAX_COVER_MS = 3_000;
 
-const ADMISSION_MS = 100; // how long the middleware may hold a request, which perhaps needs no cache
-const REPORT_MS = 1_000; // how often a check also reports the local hits, for the console and the metrics
-const MAX_REPORTED = 100;
 const RECOVERY_MS = 10_000; // how long no check must have failed before the log says that the caches work again
 
-/** One call that asks a node what has been invalidated. It serves the requests that began before it was sent. */
-class Check {
-  serial = Infinity; // checks are numbered in the order of sending
-  sentAt = Infinity;
-  grants = Infinity; // their count at the sending
-  coversUntil = Infinity;
-  ended = false;
-  purges; // the Purges that have its reply; undefined if it has failed
-  epoch;
-  #resolve;
-  done = new Promise((resolve) => (this.#resolve = resolve));
-  #admission;
-
-  /** Resolves when the check has ended, or when the first request has waited for ADMISSION_MS. */
-  get admission() {
-    return (this.#admission ??= new Promise((resolve) => {
-      const timer = setTimeout(resolve, ADMISSION_MS);
-      this.done.then(() => {
-        clearTimeout(timer);
-        resolve();
-      });
-    }));
-  }
-
-  end(purges) {
-    if (this.ended) return;
-    const life = purges ? COVER_FACTOR * (performance.now() - this.sentAt) : MAX_COVER_MS;
-    this.coversUntil = this.sentAt + Math.min(Math.max(life, MIN_COVER_MS), MAX_COVER_MS);
-    this.purges = purges;
-    this.epoch = purges?.epoch;
-    this.ended = true;
-    this.#resolve();
-  }
-}
-
 /**
- * Makes the checks of all caches of an application. Only one is in flight at a time, so replies cannot overtake each
- * other, and the requests that arrive meanwhile share the next one.
+ * Makes the checks of all caches of an application, and decides which of them covers a request. Most checks are carried
+ * by calls that the requests make anyway. The others are calls of their own: one is in flight at a time, and the
+ * requests that arrive meanwhile share the next one.
  */
 class Checks {
   purges; // undefined before the first reply
+  hits = new Hits(() => this.#schedule());
   #client;
   #application;
   #serial = 0;
   #expired = 0; // checks up to this serial number cover no request any more
+  #known; // a Check that stands for all replies so far, since each of them has gone into `purges`
   #next; // the Check that waits to be sent
-  #lastUsed; // the check of the latest read in a web request
-  #lastAdmitting; // the check for which the middleware has last made a request wait
+  #lastUsed; // the check of the latest read in a web request or job
   #events = 0; // see `moment`
   #refreshes = []; // the callers of `refresh` that wait for the next check
   #sending = false;
+  #closed = false;
   #failing = false; // the last check has failed, or is overdue
   #lastFailure; // when a check last failed; undefined again once the recovery has been logged
-  #counters = new Map(); // by the name of the cache
-  #nextReport = 0;
 
   /** Without a `client`, all checks fail. */
   constructor(client, application) {
     this.#client = client;
     this.#application = application;
+  }
+
+  /** The serial number of the last check that has been sent. */
+  get serial() {
+    return this.#serial;
   }
 
   /**
@@ -88,46 +58,96 @@ class Checks {
   }
 
   /**
-   * Prepares for a request's handler. Returns undefined, or a promise for which the handler must wait.
+   * Prepares for a request's handler. Returns undefined, or a promise for which the handler must wait. `carried` is the
+   * check that the request's session has brought, if any.
    *
    * Ann's request has made its check. Somebody invalidates a price, and Bob's request begins. It adds a job to a queue,
    * which runs the job in the context of Ann's request. That job's read looks like Ann's, but must not rely on her
    * check. So either the process learns of the invalidation before Bob's handler runs, or all earlier checks expire.
    * The latter costs nothing while no request is reading, but under load it would make every read wait for a check.
    */
-  admit(request) {
+  admit(request, carried) {
+    if (carried && carried.purges === this.purges) {
+      request.began = carried.serial - 1;
+      this.#events++;
+      return undefined;
+    }
     if (this.#failing || !this.#client || !this.#covers(this.#lastUsed)) return this.expire();
     const check = this.#newCheck();
     request.check = check;
-    this.#lastAdmitting = check;
     return check.admission.then(() => {
       this.#events++;
       if (!check.purges) this.#expired = Math.max(this.#expired, Math.min(check.serial - 1, this.#serial));
     });
   }
 
-  /** Returns a check that covers the request. The caller must await its `done`, unless it has `ended`. */
+  /** Returns a check that covers the request. It may not have ended yet. */
   of(request) {
     if (!this.#covers(request.check)) {
-      const shared = this.#lastAdmitting;
-      request.check = shared?.serial > request.check?.serial && this.#covers(shared) ? shared : this.#newCheck();
+      request.check = this.#knows(request) ? this.#known : this.#newCheck();
       request.unkept = undefined;
     }
-    request.firstCheck ??= request.check;
-    if (request.res) this.#lastUsed = request.check;
-    return request.check;
+    return this.#use(request);
   }
 
-  /** Makes every request check again before its next read, so that it sees an invalidation by this process. */
+  /** Reports whether the request lacks its first check, and a get could carry it. */
+  canRide(request) {
+    const { check, firstCheck } = request;
+    if (firstCheck) return firstCheck.rides && !firstCheck.ended && check === firstCheck && this.#covers(check);
+    return !this.#failing && Boolean(this.purges?.header) && !this.#covers(check) && !this.#knows(request);
+  }
+
+  /** Like `of`, if `canRide` is true. The caller must send a get with the check, and then call `conclude`. */
+  ride(request) {
+    if (!request.firstCheck) {
+      request.check = this.#begin(new Check());
+      request.check.rides = true;
+    }
+    return this.#use(request);
+  }
+
+  /** Ends a check that rides, with what its get has `carried`, or else with a call of its own. */
+  async conclude(check, carried) {
+    if (check.ended) return;
+    const result = carried ?? this.#newCheck();
+    if (!result.ended) await result.done;
+    check.end(result.coversUntil, result.purges, result.epoch);
+  }
+
+  /** Lets a call carry a check; see Carrier in ../client/grants.js. */
+  carry() {
+    const { purges } = this;
+    const header = purges?.header;
+    return header ? { header, purges, check: this.#begin(new Check()) } : undefined;
+  }
+
+  /** Applies the header that has come back. Returns the Check, or undefined if the header counts for nothing. */
+  receive({ purges, check }, header) {
+    const reply = purges === this.purges ? parseHeader(header) : undefined;
+    if (!reply) return undefined;
+    purges.apply(reply);
+    check.end(performance.now() + MIN_COVER_MS, purges, reply.epoch);
+    this.#learn(check.serial, check.grants, check.coversUntil);
+    this.hits.reportSoon();
+    return check;
+  }
+
+  /** Records that the call that has got the latest lock or turn has also brought a check from after that grant. */
+  noteGrant() {
+    const known = this.#known;
+    if (known.grants === grants.count - 1) this.#learn(known.serial, grants.count, known.coversUntil);
+  }
+
+  /** Makes every request check again before its next read. */
   expire() {
     this.#events++;
     this.#expired = this.#serial;
   }
 
-  /** Makes every request see a write of this process. `epoch` is from its response, and belongs to `purges`. */
-  noteWrite(purges, epoch) {
-    if (purges !== this.purges || epoch > purges.epoch) this.expire();
-    else this.#events++;
+  /** Makes every request see an invalidation or a write of this process. It `isKnown` if a check has reported it. */
+  noteChange(isKnown) {
+    if (isKnown) this.#events++;
+    else this.expire();
   }
 
   /** Makes a check for a write, which waits for the reply even in an outage. It throws if the check fails. */
@@ -145,17 +165,44 @@ class Checks {
     return results?.[0].status === "fulfilled";
   }
 
-  /** Returns an object whose `hits` the cache increments, and which a check reports and resets. */
-  counterOf(name) {
-    const counter = { hits: 0 };
-    this.#counters.set(name, counter);
-    return counter;
+  /** Returns the epochs of a get or a fill. A get that no fill follows has no `firstCheck`. */
+  position(firstCheck) {
+    const { source, epoch } = this.purges;
+    return { source, epoch, since: firstCheck?.purges === this.purges ? firstCheck.epoch : undefined };
+  }
+
+  close() {
+    this.#closed = true;
+    this.hits.close();
+    if (this.#client?.carrier === this) this.#client.carrier = undefined;
+  }
+
+  #use(request) {
+    request.firstCheck ??= request.check;
+    if (request.work) this.#lastUsed = request.check;
+    return request.check;
   }
 
   #covers(check) {
     if (!check || performance.now() >= check.coversUntil) return false;
     if (check.ended && !check.purges) return true; // a check that has failed allows no hit, so it cannot be too old
     return check.serial > this.#expired && check.grants >= grants.count;
+  }
+
+  /** Reports whether the replies so far cover the request, whichever calls they have come with. */
+  #knows(request) {
+    return this.#known?.serial > request.began && this.#covers(this.#known);
+  }
+
+  #learn(serial, grantCount, coversUntil) {
+    const { purges } = this;
+    const previous = this.#known?.purges === purges ? this.#known : undefined;
+    const known = new Check();
+    known.serial = Math.max(serial, previous?.serial ?? 0);
+    known.grants = Math.max(grantCount, previous?.grants ?? 0);
+    known.sentAt = performance.now();
+    known.end(Math.min(coversUntil, known.sentAt + MIN_COVER_MS), purges, purges.epoch);
+    this.#known = known;
   }
 
   #schedule() {
@@ -169,9 +216,7 @@ class Checks {
       if (!this.#failing) return this.#next;
     }
     // In an outage, requests run their loads at once. The checks go on without them, until one succeeds.
-    const failed = this.#begin(new Check());
-    failed.end();
-    return failed;
+    return endAsFailed(this.#begin(new Check()));
   }
 
   #begin(check) {
@@ -196,9 +241,8 @@ class Checks {
     const refreshes = this.#refreshes.splice(0);
     const stopTimer = whenOverdue(() => this.#fail(check, new Error("a check has got no response for a second")));
     try {
-      this.#apply(await this.#call());
+      this.#apply(check, await this.#call());
       this.#failing = false;
-      check.end(this.purges);
       for (const { resolve } of refreshes) resolve();
       this.#logSuccess();
     } catch (error) {
@@ -210,10 +254,10 @@ class Checks {
   }
 
   #fail(check, error) {
-    check.end();
+    endAsFailed(check);
     // The requests that wait for the next check must not sit through a second timeout.
     if (this.#next && !this.#failing) {
-      this.#begin(this.#next).end();
+      endAsFailed(this.#begin(this.#next));
       this.#next = this.#refreshes.length > 0 ? new Check() : undefined;
     }
     this.#failing = true;
@@ -235,26 +279,28 @@ class Checks {
 
   async #call() {
     const application = this.#application;
-    const body = { application, source: this.purges?.source, epoch: this.purges?.epoch, hits: this.#takeHits() };
+    const body = { application, source: this.purges?.source, epoch: this.purges?.epoch, hits: this.hits.take() };
     const options = { body, affinity: application, write: false, optional: true };
     return (await this.#client.call("POST", "/v1/application-caches/check", options)).body;
   }
 
-  #apply(reply) {
+  #apply(check, reply) {
     const purges = reply.reset ? new Purges() : this.purges;
     if (!purges || !Number.isSafeInteger(reply.epoch)) throw new Error("the response to a check is malformed");
     purges.apply(reply);
+    purges.setUnstored(reply.unstored);
     this.purges = purges;
+    const life = COVER_FACTOR * (performance.now() - check.sentAt);
+    const coversUntil = check.sentAt + Math.min(Math.max(life, MIN_COVER_MS), MAX_COVER_MS);
+    check.end(coversUntil, purges, purges.epoch);
+    this.#learn(check.serial, check.grants, coversUntil);
+    if (!this.#closed) this.#client.carrier = this;
   }
+}
 
-  #takeHits() {
-    if (performance.now() < this.#nextReport) return undefined;
-    this.#nextReport = performance.now() + REPORT_MS;
-    const used = [...this.#counters].filter(([, counter]) => counter.hits > 0).slice(0, MAX_REPORTED);
-    const hits = Object.fromEntries(used.map(([name, counter]) => [name, counter.hits]));
-    for (const [, counter] of used) counter.hits = 0;
-    return hits;
-  }
+function endAsFailed(check) {
+  check.end(check.sentAt + MAX_COVER_MS);
+  return check;
 }
 
 module.exports = { Checks };

@@ -43,7 +43,7 @@ export interface CacheOptions<V, K extends Key = Key> {
   /** How long a value is kept, in seconds. Default: 600. Values are never kept for more than 28 days. */
   ttl?: number;
   /** Returns the tags of a value, for `invalidateTag`. It is also called for `null` and `undefined`. */
-  tags?: (value: V, key: K) => readonly Tag[];
+  tags?: (value: V, key: K) => readonly Tag[] | null | undefined;
   /** Limits the cache's memory in this process. The least recently used values are evicted. Default: 64 MiB. */
   maxBytes?: number;
 }
@@ -54,13 +54,23 @@ export class KlatchCaches {
   /**
    * Lets each request ask klatch once what has been invalidated, and not at each read. That check lasts for 0.1 s, or
    * longer if it was slow. While other requests are reading, the middleware waits for the check, for at most 0.1 s.
+   *
+   * With the option `store`, mount it after the session's middleware. The read of the session then carries the check,
+   * so a page's hits need no call.
    */
   middleware(): (req: IncomingMessage, res: ServerResponse, next: () => void) => void;
+  /**
+   * Runs `fn` like a request, and returns its result. Its reads share one check, and see every invalidation that has
+   * resolved before the job began. Use it for each message of a queue, and for the requests of a framework that takes
+   * no such middleware, such as Hono.
+   */
+  job<T>(fn: () => T | PromiseLike<T>): Promise<T>;
   /** Adds a cache. Its name has at most 128 bytes, and must be unique within this instance. */
   create<V = unknown, K extends Key = Key>(name: string, options?: CacheOptions<V, K>): Cache<V, K>;
   /**
    * Adds a cache, as a storage adapter for Keyv, cache-manager or NestJS's CacheModule. A value without a TTL is kept
-   * for up to 28 days. Use the middleware too, so that a `set` after a miss cannot undo a concurrent `delete`.
+   * for up to 28 days. Use the middleware too, so that a `set` after a miss cannot undo a concurrent `delete`. Each of
+   * Keyv's namespaces needs an adapter of its own.
    */
   createKeyvStore(name: string, options?: Pick<CacheOptions<unknown>, "maxBytes">): KeyvStore;
   /**
@@ -75,9 +85,9 @@ export class KlatchCaches {
  * any server.
  *
  * Values are stored as JSON, and each caller gets its own copy, even the one that has loaded it. So a Date comes back
- * as a string, and an instance of a class as a plain object. A Map, a Set, a Buffer and a typed array come back as they
- * were. A value with a RegExp, an Error, a Promise, a BigInt or an ArrayBuffer is refused with a TypeError. `null` and
- * `undefined` are cached like other values.
+ * as a string, and an instance of a class as a plain object. A Map, a Set, a Buffer, a typed array, NaN and Infinity
+ * come back as they were. A value that would lose its contents is refused with a TypeError, such as one with a RegExp,
+ * an Error, a Promise, a BigInt or a fetch Response. `null` and `undefined` are cached like other values.
  */
 export interface Cache<V, K extends Key = Key> {
   /**

@@ -3,14 +3,15 @@
 // Caches whose values live in this process, and are never older than an invalidation on any server.
 // docs/contributing/cache-protocol.md specifies them, and index.d.ts documents their options and methods.
 //
-// - checks.js asks a node, once for each request, what has been invalidated. purges.js remembers the replies.
+// - checks.js asks a node, once for each request (requests.js), what has been invalidated. If it can, it lets another
+//   call carry that question, such as the read of the session. purges.js remembers the replies.
 // - cache.js serves the values that are still valid. On a miss, it starts a flight (flight.js), which asks the key's
 //   owner (owners.js), and runs the application's load function unless the owner has the value.
 // - invalidations.js sends invalidations, and retries those that have failed.
 // - writes.js sends sets and deletes to the key's owner. misses.js knows which sets follow a miss.
 // - keyv.js adapts a cache to Keyv.
 
-const { Client, lendClient } = require("../client/client.js");
+const { Client, carriedCheck, lendClient } = require("../client/client.js");
 const { KlatchError, checkOption } = require("../client/errors.js");
 const { Cache } = require("./cache.js");
 const { Checks } = require("./checks.js");
@@ -38,19 +39,25 @@ class KlatchCaches {
     }
     const client = this.#ownClient ?? store[lendClient](); // a MemoryStore has none
     const checks = new Checks(client, application);
+    const owners = new Owners(client, application, checks);
     this.#application = application;
     this.#parts = {
       checks,
-      requests: new Requests(checks),
-      owners: new Owners(client, application),
-      invalidations: new Invalidations(client, application, () => checks.expire()),
-      writes: new Writes(client, application, checks),
+      requests: new Requests(checks, (req) => store?.[carriedCheck]?.(req)),
+      owners,
+      invalidations: new Invalidations(client, application, checks),
+      writes: new Writes(client, application, checks, owners),
       logger: client?.logger,
     };
   }
 
   middleware() {
     return (req, res, next) => this.#parts.requests.serve(req, res, next);
+  }
+
+  async job(fn) {
+    checkOption(typeof fn === "function", "job needs a function");
+    return this.#parts.requests.job(fn);
   }
 
   create(name, options) {
@@ -67,6 +74,7 @@ class KlatchCaches {
   }
 
   close() {
+    this.#parts.checks.close();
     this.#parts.invalidations.close();
     this.#ownClient?.close();
   }

@@ -13,17 +13,17 @@ const MAX_FAILED = 16_384; // beyond this many failed invalidations, the next on
 class Invalidations {
   #client;
   #application;
-  #onChange;
-  #failed = new Map(); // for each scope, an object that identifies its last failure
+  #checks;
+  #failed = new Map(); // for each scope, an object that identifies its last failure, with the scope of its cache
   #timer; // set from the first failure until all retries have succeeded
   #closed = false;
-  #batches = new Batches({ calls: MAX_CALLS, items: MAX_SCOPES }, (_, scopes) => this.#call(scopes));
+  #batches = new Batches({ calls: MAX_CALLS, items: MAX_SCOPES }, (_, items) => this.#call(items));
 
-  /** Calls `onChange` whenever an invalidation has ended. Without a `client`, all invalidations succeed. */
-  constructor(client, application, onChange) {
+  /** Without a `client`, all invalidations succeed. */
+  constructor(client, application, checks) {
     this.#client = client;
     this.#application = application;
-    this.#onChange = onChange;
+    this.#checks = checks;
   }
 
   /** Reports whether one of the scopes has an invalidation that no node has acknowledged yet, and that has failed. */
@@ -34,7 +34,10 @@ class Invalidations {
   /** Invalidates scopes of the cache whose own scope is `all`. It throws if that fails. */
   async invalidate(scopes, all) {
     try {
-      await this.#send(scopes);
+      await this.#batches.add(
+        null,
+        scopes.map((scope) => [scope, { all }]),
+      );
     } catch (error) {
       this.retryLater(scopes, all);
       throw error;
@@ -44,7 +47,7 @@ class Invalidations {
   /** Uses no value with these scopes until they have been invalidated in the background. */
   retryLater(scopes, all) {
     if (!this.#client) return;
-    const failure = {};
+    const failure = { all };
     for (const scope of this.#failed.size + scopes.length > MAX_FAILED ? [all] : scopes) {
       this.#failed.set(scope, failure);
     }
@@ -61,20 +64,19 @@ class Invalidations {
     );
   }
 
-  async #send(scopes) {
-    await Promise.all(scopes.map((scope) => this.#batches.add(null, scope)));
-  }
-
-  async #call(scopes) {
-    const options = { body: { scopes }, affinity: this.#application, write: false, slack: SETTLE_MS };
+  /** Each item is a pair, like an entry of #failed. */
+  async #call(items) {
+    const body = { scopes: items.map(([scope]) => scope), caches: [...new Set(items.map(([, { all }]) => all))] };
+    const options = { body, affinity: this.#application, write: false, slack: SETTLE_MS, carrier: this.#checks };
+    let response;
     try {
-      await this.#client?.call("POST", "/v1/application-caches/invalidate", options);
+      response = await this.#client?.call("POST", "/v1/application-caches/invalidate", options);
       return [];
     } catch (error) {
       this.#batches.failWaiting(error);
       throw error;
     } finally {
-      this.#onChange();
+      this.#checks.noteChange(Boolean(response?.check));
     }
   }
 
@@ -86,7 +88,7 @@ class Invalidations {
     try {
       while (this.#failed.size > 0 && !this.#closed) {
         const batch = [...this.#failed].slice(0, MAX_SCOPES);
-        await this.#send(batch.map(([scope]) => scope));
+        await this.#batches.add(null, batch);
         // A scope that has failed again meanwhile stays, because the data may have changed after this retry.
         for (const [scope, failure] of batch) if (this.#failed.get(scope) === failure) this.#failed.delete(scope);
       }

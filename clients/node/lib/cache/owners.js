@@ -2,11 +2,11 @@
 
 const { createHash } = require("node:crypto");
 const { Batches } = require("./batches.js");
-const { OVERDUE_MS, unlessOverdue } = require("./overdue.js");
-const { sizeOfItem, toItem } = require("./values.js");
+const { OVERDUE_MS, unlessOverdue, whenOverdue } = require("./overdue.js");
+const { MAX_KEYS, sizeOfItem, toItem } = require("./values.js");
 
-const MAX_KEYS = 100; // the node's limit
 const WAIT_MS = 1_000; // how long a node lets a get wait for another process's load
+const RIDE_MS = 200; // how long a check waits for the get that carries it, before it makes a call of its own
 
 // The caches share their connections with the sessions, which must not queue behind a flood of misses.
 const MAX_CALLS = 8; // of gets, and again of fills
@@ -14,82 +14,145 @@ const MAX_WAITING = 16; // the gets that wait for another process's load; they d
 const QUEUE_MS = 3_000; // a fill that has waited this long for its turn is skipped
 
 const FAILED = { status: "load", private: true, failed: true };
+const UNCHECKED = { again: true }; // the node could not make the check that the get has carried
 
 /** Makes the calls to the owners of keys, through any node. No method throws: without an owner, the caller loads. */
 class Owners {
   #client;
   #application;
+  #checks;
   #waiting = 0;
-  #gets = new Batches({ calls: MAX_CALLS, items: MAX_KEYS }, (header, keys) => this.#sendGets(header, keys));
-  #fills = new Batches({ calls: MAX_CALLS, items: MAX_KEYS }, (header, fills) => this.#sendFills(header, fills));
+  #filling = new Map(); // by the scope of a key, a promise that resolves when its fills have ended
+  #gets = new Batches({ calls: MAX_CALLS, items: MAX_KEYS, failed: FAILED }, (...batch) => this.#sendGets(...batch));
+  #fills = new Batches({ calls: MAX_CALLS, items: MAX_KEYS, sizeOf: ({ item }) => sizeOfItem(item) }, (...batch) =>
+    this.#sendFills(...batch),
+  );
 
-  constructor(client, application) {
+  constructor(client, application, checks) {
     this.#client = client;
     this.#application = application;
+    this.#checks = checks;
   }
 
   /**
-   * Returns an item for each scope in `keys`, whose `status` is "hit", "load" or "pending". `header` has the fields
-   * that a get shares with a fill. With `wait`, the node may wait for up to a second for another process's load.
+   * Returns an item for each scope in `keys`, whose `status` is "hit", "load" or "pending". A hit has the `purges` to
+   * which its epoch belongs. If `check` has not ended, the get carries it. A get that no fill follows has no
+   * `firstCheck`. With `wait`, the node may wait for up to a second for another process's load.
    */
-  async get(header, keys, wait) {
-    if (!wait || keys.length > MAX_KEYS || this.#waiting >= MAX_WAITING) {
-      return Promise.all(keys.map((key) => this.#getOne(header, key)));
-    }
-    this.#waiting++;
-    const items = await this.#callGet({ ...header, keys, wait }, OVERDUE_MS + WAIT_MS);
-    this.#waiting--;
-    return items ?? keys.map(() => FAILED);
+  async get(cache, keys, check, firstCheck, wait) {
+    const stopTimer = check.ended ? undefined : whenOverdue(() => this.#checks.conclude(check), RIDE_MS);
+    const fills = this.filling(keys);
+    if (fills) await fills;
+    const items = await this.#getOnce(cache, keys, check, firstCheck, wait);
+    stopTimer?.();
+    const again = keys.filter((_, i) => items[i].again);
+    if (again.length === 0) return items;
+    const others = (await this.get(cache, again, check, firstCheck, false)).values();
+    return items.map((item) => (item.again ? others.next().value : item));
   }
 
   /**
-   * Reports the results of loads in the background, as `{ key, text, tags, ttlMs }`. For a load that has failed, there
-   * is only `key`.
+   * Reports the results of loads, as `{ key, text, tags, ttlMs, onConflict }`. For a load that has failed, there is
+   * only `key`. It calls `onConflict` if the owner has another value.
+   *
+   * It returns undefined, or a promise for which the read must wait: another process may increment an integer next.
    */
-  fill(header, results) {
+  fill(cache, firstCheck, results) {
     const queued = performance.now();
-    for (const item of results.map(itemOf)) this.#fills.add(header, { item, queued }, sizeOfItem(item));
+    const fills = results.map((result) => ({ item: itemOf(result), queued, onConflict: result.onConflict }));
+    const keys = results.map(({ key }) => key);
+    const earlier = new Set(keys.map((key) => this.#filling.get(key)));
+    const sent = this.#fills.add({ cache, ...this.#checks.position(firstCheck) }, fills);
+    const ended = Promise.all([sent, ...earlier]).then(() => {
+      for (const key of keys) if (this.#filling.get(key) === ended) this.#filling.delete(key);
+    });
+    for (const key of keys) this.#filling.set(key, ended);
+    return fills.some(({ item }) => item.integer !== undefined) ? unlessOverdue(ended) : undefined;
   }
 
-  async #getOne(header, key) {
-    for (;;) {
-      const item = await this.#gets.add(header, key).catch(() => FAILED);
-      if (!item.mayBeFull) return item;
-    }
+  /** Returns a promise that resolves when the fills of these keys have ended or are overdue, if there are any. */
+  filling(keys) {
+    if (this.#filling.size === 0) return undefined;
+    const fills = new Set(keys.flatMap((key) => this.#filling.get(key) ?? []));
+    return fills.size > 0 ? unlessOverdue(Promise.all(fills)) : undefined;
   }
 
-  async #sendGets(header, keys) {
-    const items = await this.#callGet({ ...header, keys }, OVERDUE_MS);
+  async #getOnce(cache, keys, check, firstCheck, wait) {
+    if (check.ended && !check.purges) return keys.map(() => FAILED);
+    const { purges } = this.#checks;
+    const header = { cache, ...this.#checks.position(firstCheck) };
+    let items;
+    if (!check.ended) items = await this.#getWithCheck(header, keys, check, firstCheck);
+    else if (wait && keys.length <= MAX_KEYS && this.#waiting < MAX_WAITING) items = await this.#wait(header, keys);
+    else items = await this.#gets.add(header, keys);
+    for (const item of items) if (item.status === "hit") item.purges = purges;
+    return items;
+  }
+
+  async #getWithCheck(header, keys, check, firstCheck) {
+    const items = await this.#gets.add({ ...header, carries: true, sinceCheck: firstCheck && true }, keys);
+    await this.#checks.conclude(check, items.find((item) => item.check)?.check);
+    return items.map((item) => {
+      if (!item.check) return item;
+      if (item.check.purges !== check.purges) return UNCHECKED;
+      // Each call has carried its own check. What the request builds from its values is no newer than the oldest.
+      check.epoch = Math.min(check.epoch, item.check.epoch);
+      return item;
+    });
+  }
+
+  async #wait(header, keys) {
+    this.#waiting++;
+    const response = await this.#callGet({ ...header, keys, wait: true }, OVERDUE_MS + WAIT_MS);
+    this.#waiting--;
+    return itemsOf(response, keys) ?? keys.map(() => FAILED);
+  }
+
+  async #sendGets({ carries, ...header }, keys) {
+    if (carries && !this.#checks.purges.header) return keys.map(() => UNCHECKED);
+    const response = await this.#callGet({ ...header, keys }, OVERDUE_MS, carries ? this.#checks : undefined);
+    if (carries && response && !response.check) return keys.map(() => UNCHECKED);
+    const items = itemsOf(response, keys);
     if (!items) {
       this.#gets.failWaiting();
       return keys.map(() => FAILED);
     }
     // "pending" also stands for a value for which the other hits have left no room.
     const hasHit = items.some(({ status }) => status === "hit");
-    for (const item of items) item.mayBeFull = hasHit && item.status === "pending";
+    for (const item of items) {
+      item.again = hasHit && item.status === "pending";
+      item.check = response.check;
+    }
     return items;
   }
 
-  async #sendFills(header, fills) {
-    const items = fills.filter(({ queued }) => performance.now() - queued < QUEUE_MS).map(({ item }) => item);
-    if (items.length > 0) await this.#call("fill", { ...header, items });
+  async #sendFills(header, all) {
+    const fills = all.filter(({ queued }) => performance.now() - queued < QUEUE_MS);
+    if (fills.length === 0) return [];
+    const response = await this.#call("fill", { ...header, items: fills.map(({ item }) => item), version: 2 });
+    const conflicts = new Set(response?.body?.conflicts);
+    for (const { item, onConflict } of fills) if (conflicts.has(item.key)) onConflict?.();
     return [];
   }
 
-  async #callGet(body, overdueMs) {
-    const reply = await unlessOverdue(this.#call("get", { ...body, version: 2 }), overdueMs);
-    return reply?.items?.length === body.keys.length ? reply.items : undefined;
+  #callGet(body, overdueMs, carrier) {
+    return unlessOverdue(this.#call("get", { ...body, version: 2 }, carrier), overdueMs);
   }
 
-  async #call(operation, body) {
+  async #call(operation, fields, carrier) {
     const application = this.#application;
-    const options = { body: { application, ...body }, affinity: application, write: false, optional: true };
+    const options = { body: { application, ...fields }, affinity: application, write: false, optional: true, carrier };
     try {
-      return (await this.#client.call("POST", `/v1/application-caches/${operation}`, options)).body;
+      return await this.#client.call("POST", `/v1/application-caches/${operation}`, options);
     } catch {
       return undefined; // the client has logged an outage
     }
   }
+}
+
+function itemsOf(response, keys) {
+  const items = response?.body?.items;
+  return items?.length === keys.length ? items : undefined;
 }
 
 /** Returns the item of a fill. One without a value tells the owner to let the waiting processes load their own. */

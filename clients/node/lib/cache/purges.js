@@ -1,6 +1,8 @@
 "use strict";
 
 const MAX_GENERATIONS = 32_768;
+const SOURCE = /^[!-~]+$/; // any other would make a session's call invalid
+const HEADER = /^\d{1,15} [!-~]+( [\w-]+=\d{1,15})*$/;
 
 /**
  * What the checks have reported, since the last one that said `reset`.
@@ -10,25 +12,36 @@ const MAX_GENERATIONS = 32_768;
  * thus touches no entry, and also covers the entries that are still being fetched or loaded.
  */
 class Purges {
-  source; // names the node that the epoch comes from
+  source; // lets a node verify that the epoch belongs to its store
   epoch;
-  #floor; // generations up to this epoch are unknown or forgotten
+  #header;
+  #floor = 0; // generations up to this epoch are unknown or forgotten
   #generations = new Map(); // by scope, roughly the oldest first
   #unstored = new Set(); // the scopes whose invalidation has failed, and so has no generation yet
 
-  apply({ source, epoch, reset, everything, purged = {}, unstored = [] }) {
-    this.source = source;
-    this.epoch = epoch;
-    if (reset || everything) {
-      this.#floor = epoch;
-      this.#generations.clear();
+  /** The request's header for a carried check, or undefined if only a call of `check` will do. */
+  get header() {
+    return this.#unstored.size === 0 ? this.#header : undefined;
+  }
+
+  /** Applies a reply. One that a later reply has overtaken has nothing new, and must not move the position back. */
+  apply({ source, epoch, reset, everything, purged = {} }) {
+    if (reset || everything) this.#floor = Math.max(this.#floor, epoch);
+    if (epoch < this.epoch) return;
+    if (epoch !== this.epoch || source !== this.source) {
+      this.source = source;
+      this.epoch = epoch;
+      this.#header = SOURCE.test(source) ? `${epoch} ${source}` : undefined;
     }
     for (const scope in purged) {
       this.#generations.delete(scope);
       this.#generations.set(scope, purged[scope]);
     }
     if (this.#generations.size > MAX_GENERATIONS) this.#forgetOldest();
-    if (unstored.length > 0 || this.#unstored.size > 0) this.#unstored = new Set(unstored);
+  }
+
+  setUnstored(scopes = []) {
+    if (scopes.length > 0 || this.#unstored.size > 0) this.#unstored = new Set(scopes);
   }
 
   /** Reports whether one of the scopes has an invalidation that has failed, so that no value of it may be used. */
@@ -59,4 +72,16 @@ class Purges {
   }
 }
 
-module.exports = { Purges };
+/** Returns the reply in the response's header of a carried check, or undefined if there is none. */
+function parseHeader(header) {
+  if (typeof header !== "string" || !HEADER.test(header)) return undefined;
+  const [epoch, source, ...pairs] = header.split(" ");
+  const purged = {};
+  for (const pair of pairs) {
+    const [scope, generation] = pair.split("=");
+    purged[scope] = Number(generation);
+  }
+  return { source, epoch: Number(epoch), purged };
+}
+
+module.exports = { Purges, parseHeader };

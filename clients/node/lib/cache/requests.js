@@ -4,9 +4,10 @@ const { AsyncLocalStorage } = require("node:async_hooks");
 
 const AFTERMATH_MS = 60_000; // how long the first check of a request counts, once its response has ended
 
-/** The checks of one web request, or of one read outside a request. */
+/** The checks of one web request or job, or of one read outside them. */
 class Request {
-  res;
+  work; // the response of a web request, or the Job; undefined for a single read
+  began; // the checks with a higher serial number have been sent after the request began
   check; // the latest one, which may not have its reply yet
   // The request may hold values that it has read at any time since its first check, and may use them in a load. So what
   // it loads is no newer than that check.
@@ -16,35 +17,52 @@ class Request {
   unkept;
   misses; // its Misses, or undefined
 
-  constructor(res) {
-    this.res = res;
+  constructor(began, work) {
+    this.began = began;
+    this.work = work;
   }
 }
 
-/** Finds the web request of the running code. */
+/** Takes the place of a response, for background work. */
+class Job {
+  destroyed = false;
+}
+
+/** Finds the web request or job of the running code. */
 class Requests {
   #context = new AsyncLocalStorage();
   #checks;
+  #carriedFor;
 
-  constructor(checks) {
+  /** `carriedFor(req)` returns the check that the read of the request's session has carried, if any. */
+  constructor(checks, carriedFor) {
     this.#checks = checks;
+    this.#carriedFor = carriedFor;
   }
 
   /** The middleware. A WebSocket's messages are not requests, so each of their reads makes its own check. */
   serve(req, res, next) {
-    if (req.upgrade || this.#context.getStore()?.res === res) return next();
-    const request = new Request(res);
-    const admission = this.#checks.admit(request);
-    return admission ? admission.then(() => this.#context.run(request, next)) : this.#context.run(request, next);
+    if (req.upgrade || this.#context.getStore()?.work === res) return next();
+    return this.#run(res, this.#carriedFor(req), next);
+  }
+
+  async job(fn) {
+    const job = new Job();
+    try {
+      return await this.#run(job, undefined, fn);
+    } finally {
+      job.destroyed = true;
+    }
   }
 
   /** Returns the calling request, or a new one if there is none. */
   current() {
-    const request = this.#context.getStore() ?? new Request();
-    if (request.res?.writableEnded || request.res?.destroyed) {
+    const request = this.#context.getStore() ?? new Request(this.#checks.serial);
+    if (request.work?.writableEnded || request.work?.destroyed) {
       // The context outlives the request in the timers and connections that the request has created. So the caller may
       // be another request, which needs its own check. But it may also be the handler of a browser that has left, which
       // still holds what it has read. So the first check counts for a while longer.
+      request.began = this.#checks.serial;
       request.check = undefined;
       if (performance.now() - request.firstCheck?.sentAt > AFTERMATH_MS) {
         request.firstCheck = undefined;
@@ -52,6 +70,12 @@ class Requests {
       }
     }
     return request;
+  }
+
+  #run(work, carried, fn) {
+    const request = new Request(this.#checks.serial, work);
+    const admission = this.#checks.admit(request, carried);
+    return admission ? admission.then(() => this.#context.run(request, fn)) : this.#context.run(request, fn);
   }
 }
 

@@ -4,6 +4,7 @@
 
 const { isIntact } = require("./json.js");
 
+const MAX_KEYS = 500; // in a get, a fill or a put
 const MAX_VALUE_BYTES = 900 << 10;
 const MAX_TAGS = 256;
 
@@ -42,4 +43,4 @@ function sizeOfItem({ value = "", tags = [] }) {
   return 150 + value.length + 25 * tags.length;
 }
 
-module.exports = { sizeOfItem, textOfHit, toItem };
+module.exports = { MAX_KEYS, sizeOfItem, textOfHit, toItem };

@@ -4,11 +4,9 @@ const { randomUUID } = require("node:crypto");
 const { KlatchError, isFailure } = require("../client/errors.js");
 const { Batches } = require("./batches.js");
 const { SETTLE_MS } = require("./invalidations.js");
-const { unlessOverdue } = require("./overdue.js");
-const { sizeOfItem } = require("./values.js");
+const { MAX_KEYS, sizeOfItem } = require("./values.js");
 
 const MAX_CALLS = 16;
-const MAX_ITEMS = 100; // the node's limit
 const MAX_ROUNDS = 5; // how often a write is sent while its owner finds it stale
 
 /**
@@ -22,25 +20,34 @@ class Writes {
   #client;
   #application;
   #checks;
+  #owners;
   /** @type {Map<string, Promise<string>>} */
   #latest = new Map(); // the last write of each key that has one in flight, by the key's scope
   /** @type {Batches<Header, Write, string>} */
-  #batches = new Batches({ calls: MAX_CALLS, items: MAX_ITEMS }, (header, writes) => this.#send(header, writes));
+  #batches = new Batches({ calls: MAX_CALLS, items: MAX_KEYS, sizeOf: ({ item }) => sizeOfItem(item) }, (...batch) =>
+    this.#send(...batch),
+  );
 
   /**
    * @param {{ call: Function } | undefined} client without one, all keys are empty, and all writes succeed
    * @param {string} application
    * @param {import("./checks.js").Checks} checks
+   * @param {import("./owners.js").Owners} owners
    */
-  constructor(client, application, checks) {
+  constructor(client, application, checks, owners) {
     this.#client = client;
     this.#application = application;
     this.#checks = checks;
+    this.#owners = owners;
+  }
+
+  get isIdle() {
+    return this.#latest.size === 0;
   }
 
   /**
    * Returns the status of a write, or throws. The writes of one key run in the order of their calls, as on a connection
-   * to Redis, because libraries often do not await them.
+   * to Redis, because libraries often do not await them. They also follow the key's fills.
    *
    * @param {Header} header
    * @param {Write} write
@@ -48,7 +55,11 @@ class Writes {
   async write(header, write) {
     if (!this.#client) return "missing";
     const { key } = write.item;
-    const add = () => this.#batches.add(header, write, sizeOfItem(write.item));
+    const fills = this.#owners.filling([key]);
+    const add = async () => {
+      if (fills) await fills;
+      return (await this.#batches.add(header, [write]))[0];
+    };
     const status = this.#latest.get(key)?.then(add) ?? add();
     this.#latest.set(key, status);
     try {
@@ -65,16 +76,6 @@ class Writes {
    */
   inFlight(keys = [...this.#latest.keys()]) {
     return keys.flatMap((key) => this.#latest.get(key) ?? []);
-  }
-
-  /**
-   * Waits for the writes of a key that have begun in this process. Reports whether they have succeeded in time.
-   *
-   * @param {string} key its scope
-   */
-  async flush(key) {
-    const status = this.#latest.get(key);
-    return !status || Boolean(await unlessOverdue(status).catch(() => undefined));
   }
 
   /**
@@ -102,8 +103,10 @@ class Writes {
     const id = randomUUID();
     const statuses = new Map();
     let stale = writes;
+    let epoch; // of the last attempt, or undefined like that of a client without a position
     for (let round = 0; round < MAX_ROUNDS; round++) {
-      if (round > 0 || !this.#checks.purges) await this.#checks.refresh();
+      if (this.#checks.purges?.epoch === epoch) await this.#checks.refresh();
+      epoch = this.#checks.purges.epoch;
       if (stale.some(({ purges }) => purges && purges !== this.#checks.purges)) {
         throw new Error("klatch: the store may have been replaced since the miss");
       }
@@ -123,12 +126,12 @@ class Writes {
     const application = this.#application;
     const { purges } = this.#checks;
     const body = { application, source: purges.source, epoch: purges.epoch, ...put };
-    const options = { body, affinity: application, write: false, slack: SETTLE_MS };
+    const options = { body, affinity: application, write: false, slack: SETTLE_MS, carrier: this.#checks };
     const reply = (await this.#client?.call("POST", "/v1/application-caches/put", options))?.body;
     if (reply?.items?.length !== put.items.length) {
       throw new KlatchError(500, "unexpected-response", "the response to a put is malformed");
     }
-    this.#checks.noteWrite(purges, reply.epoch ?? 0);
+    this.#checks.noteChange(purges === this.#checks.purges && purges.epoch >= (reply.epoch ?? 0));
     return reply.items;
   }
 }

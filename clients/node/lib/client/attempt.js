@@ -7,7 +7,7 @@ class TimeoutError extends Error {}
 
 /** One request to one address, with its time limits. The first result counts, and later ones are ignored. */
 class Attempt {
-  response; // a promise of `status`, `proof`, `turn` and `body`
+  response; // a promise of `status`, `proof`, `turn`, `checkHeader` and `body`
   ended = false;
   #resolve;
   #reject;
@@ -53,10 +53,10 @@ class Attempt {
     this.#stopTimer = startTimer(ms, expire, { ref: !this.background });
   }
 
-  respond(status, proof, turn, text) {
+  respond(status, proof, turn, checkHeader, text) {
     if (this.ended) return;
     this.#end();
-    this.#resolve({ status, proof, turn, body: parseJson(text) });
+    this.#resolve({ status, proof, turn, checkHeader, body: parseJson(text), check: undefined, carrier: undefined });
   }
 
   fail(error) {

@@ -20,9 +20,13 @@ const MAX_WARNINGS = 10; // how many conflict warnings are logged in each WARNIN
 /** Names the method by which a session store lends its Client to the caches. */
 const lendClient = Symbol("lendClient");
 
+/** Names the method by which a session store returns the check that the read of a request's session has carried. */
+const carriedCheck = Symbol("carriedCheck");
+
 /** A client of the HTTP API, as specified in docs/contributing/clients.md. */
 class Client {
   onPartialOutage = () => {}; // called whenever a call fails because a server of the store is down
+  carrier; // for the sessions' calls; set by the caches that share this client, once they are in use
   #settings;
   #counters = { calls: 0, retries: 0, failures: 0 };
   #partialUntil = 0;
@@ -53,9 +57,11 @@ class Client {
    *
    * The other options are for caches. With `write: false`, a POST does not count as a write of a session. An `optional`
    * call has a fallback, so it tries each address at most once. `slack` adds milliseconds to each attempt's timeout.
+   * With a `carrier` (see grants.js), the call carries a check. If that succeeds, the response has `check` and `carrier`.
    */
   async call(method, path, options = {}) {
-    const { headers = {}, body, affinity = "", wait = LOCK_WAIT_MS, logout = false } = options;
+    const { body, affinity = "", wait = LOCK_WAIT_MS, logout = false, carrier } = options;
+    let { headers = {} } = options;
     const { write = method !== "GET", optional = false, slack = 0, identifies = logout } = options;
     // Reject an invalid header here. Inside an attempt, the error would look like a failure of the node.
     for (const name of Object.keys(headers)) validateHeaderValue(name, headers[name]);
@@ -65,7 +71,11 @@ class Client {
     this.#counters.calls++;
     if (this.cluster.identity.mismatch) this.#counters.failures++;
     this.cluster.identity.check();
-    if (options.advisory) return callAdvisory(this.cluster, { method, path, headers }, options);
+    const carried = carrier?.carry();
+    if (carried) headers = { ...headers, "Klatch-Cache-Check": carried.header };
+    if (options.advisory) {
+      return withCheck(await callAdvisory(this.cluster, { method, path, headers }, options), carrier, carried);
+    }
     const began = performance.now();
     const mayRetry = () => !write || logout || performance.now() >= this.#writesFailUntil;
     const request = { method, path, headers, body, affinity, wait, logout, optional, slack };
@@ -75,7 +85,7 @@ class Client {
       this.cluster.callSucceeded();
       this.#recordSuccess(write);
       this.#logWarning(response.body?.warning);
-      return response;
+      return withCheck(response, carrier, carried);
     } catch (error) {
       this.#logWarning(error.problem?.warning);
       if (isFailure(error)) {
@@ -147,6 +157,13 @@ class Client {
   }
 }
 
+function withCheck(response, carrier, carried) {
+  if (!carried || !response) return response;
+  response.check = carrier.receive(carried, response.checkHeader);
+  if (response.check) response.carrier = carrier;
+  return response;
+}
+
 const SWITCHES = { true: true, yes: true, on: true, 1: true, false: false, no: false, off: false, 0: false };
 
 function parseOptions({
@@ -195,4 +212,4 @@ function isNodeUrl(text) {
   return url && /^https?:$/.test(url.protocol) && url.href === url.origin + url.pathname;
 }
 
-module.exports = { Client, LOCK_WAIT_MS, lendClient };
+module.exports = { Client, LOCK_WAIT_MS, carriedCheck, lendClient };

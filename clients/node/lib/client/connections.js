@@ -212,7 +212,8 @@ function readResponse(res, attempt) {
   res.on("error", (error) => attempt.fail(error));
   res.on("end", () => {
     const { statusCode, headers } = res;
-    attempt.respond(statusCode, headers["klatch-proof"], headers["klatch-turn"], Buffer.concat(chunks).toString());
+    const text = Buffer.concat(chunks).toString();
+    attempt.respond(statusCode, headers["klatch-proof"], headers["klatch-turn"], headers["klatch-cache-check"], text);
   });
 }
 

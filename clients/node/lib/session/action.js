@@ -1,7 +1,7 @@
 "use strict";
 
 const { randomUUID } = require("node:crypto");
-const { grants } = require("../client/grants.js");
+const { noteGrant } = require("../client/grants.js");
 const { pathOf } = require("./paths.js");
 
 const METHODS = new Set(["POST", "PUT", "PATCH", "DELETE"]);
@@ -9,7 +9,7 @@ const MAX_PATH_LENGTH = 200;
 const WAIT_MS = 9_000; // a node ends the wait for a turn after eight seconds
 
 /**
- * @typedef {{ status: number, proof?: string, turn?: string, body?: any }} Response
+ * @typedef {{ status: number, proof?: string, turn?: string, body?: any, carrier?: any }} Response
  * @typedef {{ headers?: Record<string, string>, advisory?: boolean, wait?: number }} CallOptions
  * @typedef {(method: string, path: string, options: CallOptions) => Promise<Response>} Caller
  */
@@ -68,7 +68,7 @@ class Action {
     const first = await call("GET", path, { headers: { "Klatch-Action": this.#name } });
     if (first.turn !== "busy") {
       this.#ticket = first.turn;
-      if (first.turn) grants.count++;
+      if (first.turn) noteGrant(first);
       return first;
     }
     const headers = {
@@ -78,7 +78,7 @@ class Action {
     };
     const second = await call("GET", path, { headers, advisory: true, wait: WAIT_MS }).catch(() => undefined);
     this.#ticket = second?.turn;
-    grants.count++;
+    noteGrant(second);
     return second?.status === 200 ? second : first;
   }
 

@@ -29,6 +29,9 @@ function encodeApplication(name) {
 function forApplication(client, application) {
   return {
     logger: client.logger,
+    get carrier() {
+      return client.carrier;
+    },
     /** @type {(method: string, path: string, options?: { headers?: object }) => Promise<any>} */
     call(method, path, options) {
       const headers = { ...options?.headers, "Klatch-Application": application };

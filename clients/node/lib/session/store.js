@@ -4,7 +4,7 @@ const { AsyncLocalStorage } = require("node:async_hooks");
 const { randomUUID } = require("node:crypto");
 const { inspect } = require("node:util");
 const expressSession = require("express-session");
-const { Client, lendClient } = require("../client/client.js");
+const { Client, carriedCheck, lendClient } = require("../client/client.js");
 const { KlatchError, checkOption } = require("../client/errors.js");
 const { Action } = require("./action.js");
 const { encodeApplication, forApplication } = require("./application.js");
@@ -146,6 +146,10 @@ class KlatchStore extends expressSession.Store {
 
   [lendClient]() {
     return this.#client;
+  }
+
+  [carriedCheck](req) {
+    return this.#requests.get(req)?.visit.stored.check;
   }
 
   get [arrivals]() {

@@ -2,7 +2,7 @@
 
 const { createHash, randomUUID } = require("node:crypto");
 const { KlatchError } = require("../client/errors.js");
-const { grants } = require("../client/grants.js");
+const { noteGrant } = require("../client/grants.js");
 const { changedNames } = require("./attributes.js");
 const { copyJson } = require("./observer.js");
 const { isConflict } = require("./races.js");
@@ -52,6 +52,7 @@ class StoredSession {
   lockError; // set once the lock is lost; all later saves from this snapshot fail with it
   replaced = false; // whether a concurrent login has replaced this ID, so that the browser has a newer cookie
   action; // the request's Action, if it is a POST or the like
+  check; // the caches' check that the last read has carried, if any
   // "missing" at first, "stored" once a read or write has succeeded, and "ended" once this request has ended the
   // session.
   #state = "missing";
@@ -131,13 +132,13 @@ class StoredSession {
   /** Reads the session, if it exists, and resets its idle timeout. With an `action`, the read takes its turn. */
   async read(action) {
     const response = await this.#find("GET", "/v1/session", { action });
-    if (response) this.#load(response.proof, response.body);
+    if (response) this.#load(response, response.body);
   }
 
   /** Reads the session like a stock store: the idle timeout keeps running, and a replaced ID has no session. */
   async peek(action) {
     const response = await this.#find("GET", "/v1/session?passive", { action });
-    if (response && !response.body.replaced) this.#load(response.proof, response.body);
+    if (response && !response.body.replaced) this.#load(response, response.body);
     else if (response) this.replaced = true;
   }
 
@@ -149,8 +150,8 @@ class StoredSession {
     const ttl = `${LOCK_TTL_MS}ms`;
     const response = await this.#find("POST", "/v1/session/lock", { body: { ttl } });
     if (!response) return;
-    this.#load(response.proof, response.body.session);
-    grants.count++;
+    this.#load(response, response.body.session);
+    noteGrant(response);
     this.#lock.token = response.body.token;
     this.#lock.session = this;
     this.#lock.renewal = setInterval(() => {
@@ -376,10 +377,13 @@ class StoredSession {
     if (this.version) headers["Klatch-After"] = this.version;
     if (this.proof) headers["Klatch-Proof"] = this.proof;
     if (this.#lock.token) headers["Klatch-Lock"] = this.#lock.token;
-    return this.#client.call(method, path, { affinity: this.id, ...options, headers });
+    const reads = method === "GET" || (method === "POST" && path === "/v1/session/lock");
+    const carrier = reads ? this.#client.carrier : undefined;
+    return this.#client.call(method, path, { affinity: this.id, ...options, headers, carrier });
   }
 
-  #load(proof, session) {
+  #load({ proof, check }, session) {
+    this.check = check;
     this.#remember(proof, session);
     this.#snapshot = new Snapshot(session.version, undefined, session.attributes);
   }
