@@ -105,7 +105,7 @@ function connectToRedis(options) {
 
 // Keeps JSON in Redis, without a library in between. A call for many keys is one command or one pipeline.
 function redisCache(client, name) {
-  const keyOf = (key) => `${name}:${key}`;
+  const keyOf = (key) => `json:${name}:${key}`; // bentocache has the keys NAME:KEY, on the same server
   const decode = (text) => (text === null ? undefined : JSON.parse(text));
   const set = (target, key, value) => target.setEx(keyOf(key), TTL_SECONDS, JSON.stringify(value));
   const peekMany = async (keys) => (await client.mGet(keys.map(keyOf))).map(decode);
