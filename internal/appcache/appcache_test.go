@@ -87,6 +87,21 @@ func TestSlowLoadGetsCompanyAtDoublingIntervals(t *testing.T) {
 	})
 }
 
+func TestValidFillFreesWaitersOfLaterLease(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *testCluster, key string) {
+		early := c.begin(0)
+		c.invalidate(0, teaTag)
+		c.begin(0).want(key, "load")
+		var got string
+		go func() { got = c.begin(1).get(key, true) }()
+		synctest.Wait()
+		early.fill(key, "value")
+		if synctest.Wait(); got != "value" {
+			t.Errorf("the waiter got %q, want the value at once", got)
+		}
+	})
+}
+
 func TestFailedLoadFreesAllWaiters(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *testCluster, key string) {
 		holder := c.begin(0)

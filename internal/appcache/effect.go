@@ -38,7 +38,8 @@ func effectOf(req *PutRequest, item Fill, given *value, e *entry, now time.Time)
 		}
 		return change
 	case !e.value.isShared():
-		return effect{status: Missing}
+		// Clients may hold a value that the owner has forgotten, and a touch may be meant to shorten its life.
+		return effect{status: Missing, changes: req.Op == Touch}
 	}
 	next := *e.value
 	next.filled = false

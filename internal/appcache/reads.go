@@ -240,5 +240,6 @@ func (o *owner) take(key entryKey, c *fillCall, v *value) outcome {
 	}
 	e.setValue(v)
 	o.keep(key, e)
+	o.endLease(key) // also that of a later load, since its waiters can use this value
 	return accepted
 }

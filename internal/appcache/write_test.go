@@ -88,6 +88,18 @@ func TestTouchAndIncrKeepTagsAndSetOnlyTheRightTTL(t *testing.T) {
 	})
 }
 
+func TestTouchReachesValueThatOwnerHasForgotten(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *testCluster, key string) {
+		holder := c.begin(0)
+		holder.fill(key, "value")
+		c.restart(func() {})
+		c.begin(3).write(Touch, key, "", "missing")
+		if got := c.nodes[4].checkFrom(holder.Position); got.Purged[key] == 0 {
+			t.Errorf("Check = %+v, want the key as purged", got)
+		}
+	})
+}
+
 func TestPutLeavesKeyEmptyIfOvertaken(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *testCluster, key string) {
 		for _, op := range []Op{Put, afterMiss} {

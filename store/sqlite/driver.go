@@ -26,7 +26,7 @@ func parse(url string) (store.Connector, error) {
 			store.ErrInvalid)
 	}
 	if path == ":memory:" {
-		return nil, fmt.Errorf("%w: for a store in memory, use memory:; for a file of that name, sqlite:./:memory:",
+		return nil, fmt.Errorf("%w: use memory: for a store in memory, or sqlite:./:memory: for a file of that name",
 			store.ErrInvalid)
 	}
 	path, err := userfile.Path(path)

@@ -168,8 +168,11 @@ func (s *cacheSite) beginPurge(t *testing.T, writer, behind *member, invalidate 
 func testOwnerIsBehind(t *testing.T, s *cacheSite) {
 	row, owner := s.shareNewRow(t)
 	writer := s.started[(slices.Index(s.started, owner)+1)%len(s.started)]
+	unchanged := product(s.newRow())
+	s.read(t, 0, unchanged)
 	s.route(t, writer, owner, "get", "fill")
 	wait := s.beginPurge(t, writer, owner, func() error { return s.change(t, 1, row, byKey) })
+	s.read(t, 0, unchanged) // a hit makes a check of its own; that of a miss would travel to the owner
 	s.read(t, 0, product(row))
 	wait()
 	if s.readEverywhere(t, product(row)) > 0 {
