@@ -119,6 +119,7 @@ func (s *Service) Run(ctx context.Context) {
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 	tasks.Go(func() { s.owner.endRivalClaims(ctx) })
+	tasks.Go(func() { s.owner.settleTenants(ctx) })
 	tasks.Go(func() {
 		for {
 			select {

@@ -97,6 +97,49 @@ func TestMissesOnFullNodesLoadOnce(t *testing.T) {
 	})
 }
 
+func TestColdNodesOnCompactedStoreLoadOnce(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *testCluster, _ string) {
+		c.flood(c.nodes[0])
+		c.restart(func() {})
+		for _, want := range []string{"load", "pending"} {
+			r := c.begin(3)
+			for i := range 30 {
+				if got := r.item(keyScope(i), false); string(got.Status) != want || got.Private {
+					t.Fatalf("get = %+v, want %s", got, want)
+				}
+			}
+		}
+	})
+}
+
+// A client sends no fill after a private miss, so its get alone must end another node's claim.
+func TestPlainGetEndsClaimOfCrashedNode(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *testCluster, key string) {
+		c.begin(0).write(Set, key, "value", "stored")
+		c.nodes[2].stop()
+		for _, private := range []bool{true, false} {
+			r := c.begin(0)
+			r.Since = nil
+			if got := r.item(key, false); got.Private != private {
+				t.Errorf("get = %+v, want private %v", got, private)
+			}
+			synctest.Wait()
+		}
+	})
+}
+
+func TestPlainGetSparesValueOfSlowOwner(t *testing.T) {
+	onCluster(t, func(_ *testing.T, c *testCluster, key string) {
+		c.begin(0).write(Add, key, "lock", "stored")
+		heal := c.isolate(c.nodes[2], true, time.Minute)
+		c.begin(0).wantMiss(key)
+		synctest.Wait()
+		heal()
+		time.Sleep(time.Second)
+		c.begin(0).want(key, "lock")
+	})
+}
+
 func TestFloodOfInvalidationsSparesOtherApplications(t *testing.T) {
 	atScale(t, 50_000, func(t *testing.T, c *testCluster, keys int) {
 		c.fillProducts(300)

@@ -23,6 +23,10 @@ const (
 	claimPrefix = "!"
 	// claimTerm ends a claim long before the store discards its generation for its age.
 	claimTerm = time.Hour
+	// settleScope is purged to make all nodes see a compaction. No client learns of it, and it is no key's claim.
+	settleScope = claimPrefix
+	// settleWait is how long a get waits for that purge.
+	settleWait = 500 * time.Millisecond
 )
 
 // claim is this node's right to write a key without a purge. The zero value is none.
@@ -56,7 +60,7 @@ func (e *entry) canSkipPurge(next *value) bool {
 	return !e.lent || (next.equals(e.value) && !next.expires.Before(e.value.expires))
 }
 
-// challenge has a rival's claim ended in the background. If too many are waiting, the key's next load tries again.
+// challenge has a rival's claim ended in the background. If too many are waiting, the key's next miss tries again.
 func (o *owner) challenge(key entryKey) {
 	select {
 	case o.rivals <- key:
@@ -84,7 +88,43 @@ func (o *owner) endRivalClaims(ctx context.Context) {
 			for key := range keys {
 				c.Request.Items = append(c.Request.Items, Fill{Key: key})
 			}
-			_, _ = o.write(ctx, c) // after a failure, the key's next load tries again
+			_, _ = o.write(ctx, c) // after a failure, the key's next miss tries again
+		}
+	}
+}
+
+// awaitSettled waits briefly for the purge after which this node no longer assumes a rival for every key of a tenant.
+// A node needs that at its start, when the caches are cold, and a miss with a rival gets no lease.
+func (o *owner) awaitSettled(ctx context.Context, tenant string) {
+	history := o.purges.History(Space(tenant), settleScope)
+	if history.Horizon <= history.Settled || history.Unstored {
+		return
+	}
+	o.mu.Lock()
+	if o.settling[tenant] == nil && len(o.unsettled) < cap(o.unsettled) {
+		o.settling[tenant] = make(chan struct{})
+		o.unsettled <- tenant
+	}
+	done := o.settling[tenant]
+	o.mu.Unlock()
+	if done != nil {
+		o.await(ctx, done, nil, time.Now().Add(settleWait))
+	}
+}
+
+// settleTenants makes the purges that awaitSettled waits for, until ctx is done.
+func (o *owner) settleTenants(ctx context.Context) {
+	for {
+		select {
+		case tenant := <-o.unsettled:
+			scopes := []string{settleScope}
+			_, _ = o.invalidate(ctx, tenant, purge.Invalidation{Scopes: scopes, Covers: scopes}) // or the next get's
+			o.mu.Lock()
+			close(o.settling[tenant])
+			delete(o.settling, tenant)
+			o.mu.Unlock()
+		case <-ctx.Done():
+			return
 		}
 	}
 }

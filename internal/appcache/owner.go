@@ -27,10 +27,11 @@ var errAhead = errors.New("the client's epoch is ahead of the store")
 // owner holds the entries and leases of the keys that this node owns. reads.go serves gets and fills from them, and
 // register.go serves writes.
 type owner struct {
-	purges  *purge.Register
-	names   *names
-	waiters chan struct{} // has an element for each waiting get
-	rivals  chan entryKey // for endRivalClaims
+	purges    *purge.Register
+	names     *names
+	waiters   chan struct{} // has an element for each waiting get
+	rivals    chan entryKey // for endRivalClaims
+	unsettled chan string   // tenants, for settleTenants
 
 	mu       sync.Mutex // makes each decision atomic with its change of the fields below
 	entries  *lru[*entry]
@@ -38,6 +39,7 @@ type owner struct {
 	queues   map[entryKey]chan struct{} // closed when the last write that is queued for the key has ended
 	purging  map[entryKey]*pendingPurge // only that write may use the key's entry
 	arrivals map[*arrival]bool
+	settling map[string]chan struct{} // by tenant; see awaitSettled
 }
 
 func newOwner(purges *purge.Register, names *names, maxBytes uint64) *owner {
@@ -45,6 +47,7 @@ func newOwner(purges *purge.Register, names *names, maxBytes uint64) *owner {
 	o := &owner{
 		purges: purges, names: names, waiters: make(chan struct{}, waiters), rivals: make(chan entryKey, MaxKeys),
 		queues: map[entryKey]chan struct{}{}, purging: map[entryKey]*pendingPurge{}, arrivals: map[*arrival]bool{},
+		unsettled: make(chan string, MaxKeys), settling: map[string]chan struct{}{},
 	}
 	o.entries = newLRU(int(maxBytes-waiters*waiterBytes-maxBytes/leasesPart), o.evicted)
 	o.leases = newLRU(int(maxBytes/leasesPart), func(_ entryKey, l *lease) { close(l.ended) })

@@ -33,6 +33,7 @@ func (o *owner) get(ctx context.Context, c getCall) ([]Item, error) {
 	if err := o.catchUpQuickly(ctx, c.Tenant, c.Request.Epoch); err != nil {
 		return nil, err
 	}
+	o.awaitSettled(ctx, c.Tenant)
 	l := &lookup{c, make([]*pendingPurge, len(c.Request.Keys)), make([]*lease, len(c.Request.Keys))}
 	items := o.lookUpAfterWrites(ctx, l)
 	// A client that has got a lease or a value must not be held up. It may have the lease that the others wait for.
@@ -147,7 +148,8 @@ func (o *owner) lookUp(l *lookup, i int, cache string, now time.Time) Item {
 		o.keep(key, e)
 		return item
 	case e.rival:
-		if req.Since != nil {
+		// The rival may be an owner that is only slow. A plain read must not erase its lock or counter.
+		if req.Since != nil || !l.FailedOver {
 			o.challenge(key)
 		}
 		return unknown

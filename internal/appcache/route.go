@@ -31,9 +31,10 @@ var (
 // Each call has a valid request, whose position the calling node has verified.
 type (
 	getCall struct {
-		Tenant  string
-		Request GetRequest
-		Hops    int
+		Tenant     string
+		Request    GetRequest
+		Hops       int
+		FailedOver bool // the owner has not replied
 
 		interrupted <-chan struct{} // ends the wait for a load
 	}
@@ -167,6 +168,9 @@ func (op operation[C, R]) sendOrFailOver(ctx context.Context, c C, results []R) 
 		nodes = slices.DeleteFunc(nodes, func(node string) bool { return failed[node] != nil })
 		if len(nodes) == 0 {
 			return
+		}
+		if get, ok := any(&c).(*getCall); ok {
+			get.FailedOver = true
 		}
 		byOwner = assignment{}
 		for _, indexes := range failed {
