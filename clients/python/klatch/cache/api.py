@@ -185,13 +185,13 @@ class Cache:
         return {key: values[name] for key, name in names.items()}
 
     async def ainvalidate(self, *keys: Key) -> None:
-        await _on_loop(self.invalidate, *keys)
+        await self._ainvalidate([self._scopes.of_key(name_of(key)) for key in keys])
 
     async def ainvalidate_tag(self, *tags: Key) -> None:
-        await _on_loop(self.invalidate_tag, *tags)
+        await self._ainvalidate(self._scopes.of_tags(tags))
 
     async def ainvalidate_all(self) -> None:
-        await _on_loop(self.invalidate_all)
+        await self._ainvalidate([self._scopes.all])
 
     @overload
     def cached(self, function: F, *, key: Callable[..., Key] | None = None) -> F: ...
@@ -239,6 +239,17 @@ class Cache:
 
     def _invalidate(self, scopes: Sequence[str]) -> None:
         self._table().invalidate(Request.of_caller(), scopes)
+
+    async def _ainvalidate(self, scopes: Sequence[str]) -> None:
+        application = self._table().application
+        if not application.invalidations.is_busy:
+            await _on_loop(self._invalidate, scopes)
+            return
+        carried = None
+        try:
+            carried = await application.invalidations.invalidate_in_turn(scopes, self._scopes.all)
+        finally:
+            Request.of_caller().check_again(application.checks, carried)
 
     def _read_many(self, names: Mapping[Key, Name], load: Callable[[Any], Any]) -> dict[Name, Any]:
         key_of = {name: key for key, name in names.items()}

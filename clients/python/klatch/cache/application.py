@@ -6,6 +6,7 @@ from typing import Any
 
 from ..client import Client
 from ..client.handover import HEADER, Carried
+from . import wire
 from .checks import Checks
 from .invalidations import Invalidations
 from .owners import Owners
@@ -30,7 +31,7 @@ class Application:
     @property
     def is_failing(self) -> bool:
         """Whether a write would probably wait in vain. Checks and retries in the background find the outage's end."""
-        return self.checks.failing or self.invalidations.failing
+        return self.checks.is_down or self.invalidations.failing
 
     def send(
         self,
@@ -45,15 +46,20 @@ class Application:
             body["application"] = self._name
         route = f"POST /v1/application-caches/{operation}"
         headers = {HEADER: carried.position} if carried else {}
+        if operation == "get":
+            headers["Accept"] = wire.MEDIA_TYPE
+        elif "items" in body:
+            headers["Content-Type"] = wire.MEDIA_TYPE
+        content = wire.pack(body) if "items" in body else body
         slack = SETTLE_TIME if operation in ("invalidate", "put") else 0
         options = {"write": False, "optional": optional, "slack": slack, "limit": limit}
-        response = self._client.call(route, self._name, headers, body, **options)
+        response = self._client.call(route, self._name, headers, content, **options)
         if carried:
             carried.complete(response)
         if operation == "check":
             # A header has room for one position. Of a client's applications, the last to need a check gets it.
             self._client.checker = self.checks
-        return response.fields()
+        return wire.unpack(response.body) if operation == "get" else response.fields()
 
     def is_blocked(self, entry: Entry) -> bool:
         """Report whether an invalidation of an entry has failed, so that even its owner may have an old value."""

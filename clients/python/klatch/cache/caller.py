@@ -8,7 +8,7 @@ from typing import NamedTuple, TypeVar
 
 from ..client.cluster import logger
 from .checks import Check
-from .owners import FAILED, MAX_TAGS, Fields
+from .owners import MAX_TAGS, Fields
 from .purges import Entry
 from .requests import AFTERMATH, Request
 from .scopes import Name
@@ -32,7 +32,7 @@ class Value(NamedTuple):
 
 class Miss(NamedTuple):
     request: Request
-    item: Fields  # the owner's response, which may be "private" or FAILED, or a hit that does not decode
+    item: Fields  # the owner's response, which may be "private", or a hit that does not decode
     expires: float = math.inf
     after: int = 0  # only deletes after the first check with a higher serial number drop its set
 
@@ -95,9 +95,6 @@ class Caller:
         for name, value in values.items():
             miss = misses.get(name)
             item = self.table.item_of(name, *value)
-            if miss and miss.item is FAILED and self.in_request:
-                self.table.retry([item["key"]])  # an outage has caused the miss, so the page must not wait for a call
-                continue
             since = self._since(miss, name, value.tags) if miss else None
             is_too_large = "digest" in item and value.ttl > 0
             if is_too_large and miss:

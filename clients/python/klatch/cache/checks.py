@@ -65,14 +65,15 @@ class Checks:
     def __init__(self, send: Send, lock: threading.RLock) -> None:
         self.purges: Purges | None = None  # None before the first response
         self.hits: Counter[str] = Counter()  # since the last report, by the name of the cache
-        self.failing = False  # whether the last check has failed
-        self._problem = ""  # why it has
+        self.failing = False  # whether the last check has failed, so that reads do not wait for the next
+        # Whether it has failed for another reason than READ_TIMEOUT. If only one node hangs, writes still succeed.
+        self.is_down = False
+        self._problem = ""  # why it has failed
         self._send = send
         self._lock = lock  # also guards purges and hits
         self._expired = 0  # checks that were sent before this tick cover no request any more
         self._changed = 0  # checks with a lower serial number need a renewal
         self._last = Check(0, 0, -math.inf)  # the latest call that has ended
-        self._was_patient = False  # whether that call had more time than READ_TIMEOUT
         self._in_flight: Future[None] | None = None  # done at the end of the call in flight
         self._sender = 0  # the thread that has sent that call
         self._sent_at = -math.inf  # of the latest call
@@ -150,7 +151,7 @@ class Checks:
             with self._lock:
                 last = self._last
                 is_new = last.sent > arrived or (last.sent > began and self.covers(last))
-                if is_new and (last.purges or self._was_patient or not insist):
+                if is_new and (last.purges or self.is_down or not insist):
                     return last
                 if self.failing and not insist:
                     break
@@ -196,12 +197,12 @@ class Checks:
                     return  # another request has given up on this check, and may have a newer response by now
                 if not problem:
                     self._apply(response, check)
-                cover_time = COVER_FACTOR * (time.monotonic() - check.sent_at)
-                check.covers_until = check.sent_at + max(MIN_COVER_TIME, min(cover_time, MAX_COVER_TIME))
+                duration = time.monotonic() - check.sent_at
+                check.covers_until = check.sent_at + max(MIN_COVER_TIME, min(COVER_FACTOR * duration, MAX_COVER_TIME))
                 self.failing = bool(problem)
+                self.is_down = self.failing and (is_patient or duration < READ_TIMEOUT)
                 self._problem = problem
                 self._last = check
-                self._was_patient = is_patient
         finally:
             self._release(own)
         self._log(problem)

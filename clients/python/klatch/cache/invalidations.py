@@ -9,7 +9,7 @@ from ..client.cluster import logger
 from ..client.errors import KlatchError
 from ..client.handover import Carried
 from .checks import Checks, Send
-from .lane import Lane, result_of
+from .lane import Batch, Lane, result_of
 from .waiting import run_in_background, sleep
 
 MAX_SCOPES = 1_024  # in one call
@@ -30,6 +30,11 @@ class Invalidations:
         self._failed: dict[str, list[str]] = {}
         self._retrying = False
 
+    @property
+    def is_busy(self) -> bool:
+        """Whether an invalidation would have to wait for room."""
+        return self._lane.is_busy
+
     def have_failed(self, scopes: Sequence[str]) -> bool:
         """Report whether the invalidation of one of the scopes has failed, and no retry has succeeded yet."""
         return bool(self._failed) and any(scope in self._failed for scope in scopes)
@@ -42,7 +47,18 @@ class Invalidations:
         try:
             return self._call(dict.fromkeys(scopes, whole_cache))
         except BaseException:  # also a cancellation, since the data has changed all the same
-            self.retry(scopes, whole_cache)
+            self._fail(scopes, whole_cache)
+            raise
+
+    async def invalidate_in_turn(self, scopes: Sequence[str], whole_cache: str) -> Carried | None:
+        """Like invalidate, on an event loop. A flood of these takes less time and memory than a greenlet for each."""
+        try:
+            batches = self._lane.run_later(None, dict.fromkeys(scopes, whole_cache))
+            for batch in batches:
+                await batch.wait()
+            return self._check_of(batches)
+        except BaseException:
+            self._fail(scopes, whole_cache)
             raise
 
     def note_failure(self, error: KlatchError) -> None:
@@ -66,18 +82,24 @@ class Invalidations:
         if not run_in_background(self._retry_all):
             self._retrying = False
 
+    def _fail(self, scopes: Sequence[str], whole_cache: str) -> None:
+        self.retry(scopes, whole_cache)
+        self._checks.note_change(is_known=False)
+
     def _warn_of_loss(self) -> None:
         text = "klatch: %d failed invalidations may be lost, so other servers may keep the old values"
         logger.warning(text, len(self._failed))
 
     def _call(self, caches: Mapping[str, str]) -> Carried | None:
         """Invalidate scopes, each of which is given with the scope of its cache."""
+        return self._check_of([batch for _, batch in self._lane.run(None, caches)])
+
+    def _check_of(self, batches: Sequence[Batch]) -> Carried | None:
+        """Return the check of an invalidation's only call. Raise the error of any call."""
         try:
-            checks = [result_of(batch) for _, batch in self._lane.run(None, caches)]
-        except BaseException as error:
-            self._checks.note_change(is_known=False)
-            if isinstance(error, KlatchError):
-                self.note_failure(error)
+            checks = [result_of(batch) for batch in batches]
+        except KlatchError as error:
+            self.note_failure(error)
             raise
         return checks[0] if len(checks) == 1 else None
 

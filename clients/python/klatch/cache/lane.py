@@ -1,5 +1,7 @@
 """Keeps a few calls of one kind in flight, so that the sessions' calls always find a connection."""
 
+import asyncio
+import contextlib
 import contextvars
 import copy
 import math
@@ -21,7 +23,7 @@ R = TypeVar("R")  # the result of a call
 MAX_DIRECT = 4
 MAX_SENDERS = 3
 
-MAX_BYTES = 1280 << 10  # of the items of one call, as JSON; the node takes 960 KiB of values
+MAX_BYTES = 960 << 10  # of the values and tags of one call
 
 
 class Batch(Generic[G, T, R]):
@@ -43,6 +45,19 @@ class Queued(Batch[G, T, R]):
         super().__init__(group)
         self.done: Future[None] = Future()
         self.context = contextvars.copy_context()  # has the trace of the first caller
+        self._events: dict[asyncio.AbstractEventLoop, asyncio.Event] = {}
+
+    async def wait(self) -> None:
+        """Wait for the end of the call. The tasks of one loop share a wakeup, since there may be a thousand."""
+        loop = asyncio.get_running_loop()
+        if loop not in self._events:
+            self._events[loop] = asyncio.Event()
+            self.done.add_done_callback(lambda _: self._wake(loop))
+        await self._events[loop].wait()
+
+    def _wake(self, loop: asyncio.AbstractEventLoop) -> None:
+        with contextlib.suppress(RuntimeError):  # raised if the loop has been closed meanwhile
+            loop.call_soon_threadsafe(self._events[loop].set)
 
 
 class Lane(Generic[G, T, R]):
@@ -74,6 +89,11 @@ class Lane(Generic[G, T, R]):
         """The number of batches that wait for a thread."""
         return len(self._queue)
 
+    @property
+    def is_busy(self) -> bool:
+        """Whether a caller would have to wait for a background thread."""
+        return len(self._direct) >= MAX_DIRECT or bool(self._queue)
+
     def run(self, group: G, items: Mapping[str, T]) -> list[tuple[Iterable[str], Batch[G, T, R]]]:
         """Send items, in concurrent calls if they need several. Return the keys of each call, and its ended batch."""
         parts = self._split(group, items)
@@ -81,7 +101,7 @@ class Lane(Generic[G, T, R]):
         own = None
         try:
             with self._lock:
-                if parts and len(self._direct) < MAX_DIRECT and not self._queue:
+                if parts and not self.is_busy:
                     own = parts.pop(0)
                     self._direct.add(own)
             if parts:
@@ -99,9 +119,11 @@ class Lane(Generic[G, T, R]):
         ended: list[tuple[Iterable[str], Batch[G, T, R]]] = [(own.items, own)] if own else []
         return ended + [(part.items, batch) for part, batch in queued]
 
-    def run_later(self, group: G, items: Mapping[str, T]) -> None:
-        """Send items in the background."""
-        self._leave([(part, self._enqueue(part)) for part in self._split(group, items)])
+    def run_later(self, group: G, items: Mapping[str, T]) -> list[Queued[G, T, R]]:
+        """Send items in the background, and return their batches."""
+        queued = [(part, self._enqueue(part)) for part in self._split(group, items)]
+        self._leave(queued)
+        return [batch for _, batch in queued]
 
     def _split(self, group: G, items: Mapping[str, T]) -> list[Batch[G, T, R]]:
         parts: list[Batch[G, T, R]] = []

@@ -6,10 +6,10 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from ..client import Client, Response
-from ..client.call import encode_body
+from ..client import Client, Response, to_json
 from ..client.cluster import Settings, logger
 from ..client.handover import HEADER
+from . import wire
 from .owners import Fields
 from .scopes import Scopes
 from .values import INTEGERS
@@ -42,12 +42,14 @@ class MemoryClient(Client):
         self, route: str, key: str, headers: Mapping[str, str | None], body: Any = None, *_: Any, **__: Any
     ) -> Response:
         with self._mutex:
-            fields = self._handle(route.rpartition("/")[2], body)
+            operation = route.rpartition("/")[2]
+            fields = self._handle(operation, wire.unpack(body) if isinstance(body, bytes) else body)
+            content = wire.pack(fields) if operation == "get" else to_json(fields).encode()
             check = ""
             if position := headers.get(HEADER):
                 purged = self._purged_after(int(position.partition(" ")[0]))
                 check = " ".join([str(len(self._purges)), "memory", *(f"{s}={g}" for s, g in purged.items())])
-            return Response(200, "", "", encode_body(fields), check=check)
+            return Response(200, "", "", content, check=check)
 
     def _purged_after(self, epoch: int) -> dict[str, int]:
         later = enumerate(self._purges[epoch:], epoch + 1)

@@ -1,6 +1,7 @@
 """The calls to the owners of keys. An owner is the node that keeps a key's value for all processes."""
 
 import atexit
+import base64
 import functools
 import hashlib
 import math
@@ -11,7 +12,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from concurrent.futures import Future
 from typing import Any, NamedTuple
 
-from ..client.call import OPTIONAL_TIMEOUT, Base64
+from ..client.call import OPTIONAL_TIMEOUT
 from ..client.errors import KlatchError
 from ..client.handover import Carried
 from ..client.process import SETTLE_TIMEOUT
@@ -19,6 +20,7 @@ from . import checks
 from .checks import Check, Checks, Send
 from .lane import Batch, Lane
 from .purges import Entry, Purges
+from .scopes import SCOPE_LENGTH
 from .values import Data
 from .waiting import wait_for_all
 
@@ -237,14 +239,14 @@ def item_of(key: str, signed: Data, tags: Sequence[str], ttl: float) -> Fields:
     if tags and len(tags) <= MAX_TAGS:
         item["tags"] = tags
     if len(tags) > MAX_TAGS or (isinstance(signed, bytes) and len(signed) > MAX_VALUE_BYTES):
-        item["digest"] = Base64(hashlib.sha256(b"%d" % signed if isinstance(signed, int) else signed).digest())
+        digest = hashlib.sha256(b"%d" % signed if isinstance(signed, int) else signed).digest()
+        item["digest"] = base64.b64encode(digest).decode()
     elif isinstance(signed, int):
         item["integer"] = signed
     else:
-        item["value"] = Base64(signed)
+        item["value"] = signed
     return item
 
 
 def _size_of(item: Fields) -> int:
-    """Return an upper bound of an item's JSON, in which a tag counts as if it were in base64 too."""
-    return 120 + (len(item["value"].text) if "value" in item else 0) + 30 * len(item.get("tags", ()))
+    return len(item.get("value", b"")) + SCOPE_LENGTH * len(item.get("tags", ()))

@@ -1,6 +1,5 @@
 """The entries of one cache in one process, and reads without a load function."""
 
-import base64
 import pickle
 import sys
 import time
@@ -185,7 +184,7 @@ class Table:
         """
         if item["status"] != "hit":
             return None
-        data = item["integer"] if "integer" in item else self.scopes.verify(name, base64.b64decode(item["value"]))
+        data = item["integer"] if "integer" in item else self.scopes.verify(name, item["value"])
         if data is None:
             return None
         scopes = (self.scopes.all, key, *item.get("tags", ()))

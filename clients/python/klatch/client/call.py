@@ -1,7 +1,5 @@
 """Retrying a call on one node after another, as in "Attempts" of docs/contributing/clients.md."""
 
-import base64
-import itertools
 import json
 import math
 import random
@@ -31,30 +29,6 @@ _REVOKING_ROUTES = ("GET /v1/users/", "DELETE /v1/users/", "DELETE /v1/sessions/
 _CHECK_ROUTE = "POST /v1/application-caches/check"
 
 _random = random.SystemRandom()  # the shared generator would disturb an application that has seeded it
-
-
-class Base64:
-    """A string in a body. It needs no escaping, for which the JSON encoder would take longer than the whole call."""
-
-    __slots__ = ("text",)
-
-    def __init__(self, data: bytes) -> None:
-        self.text = base64.b64encode(data)
-
-
-def encode_body(body: Any) -> bytes:
-    """Return a body's JSON. If the body has a Base64, none of its strings may have a NUL, which marks the place."""
-    texts = []
-
-    def mark(value: Base64) -> str:
-        texts.append(value.text)
-        return "\0"
-
-    encoded = json.dumps(body, separators=(",", ":"), allow_nan=False, default=mark).encode()
-    if not texts:
-        return encoded
-    first, *rest = encoded.split(b'"\\u0000"')
-    return b'"'.join([first, *itertools.chain.from_iterable(zip(texts, rest, strict=True))])
 
 
 class Operation(NamedTuple):
@@ -87,7 +61,9 @@ class Operation(NamedTuple):
                 path += f"{'&' if '?' in path else '?'}wait={duration}"
         if body is None:
             return Request(method, path, headers)
-        return Request(method, path, headers | {"Content-Type": "application/json"}, encode_body(body))
+        if isinstance(body, bytes):  # its headers have its type
+            return Request(method, path, headers, body)
+        return Request(method, path, headers | {"Content-Type": "application/json"}, to_json(body).encode())
 
 
 class Call:

@@ -25,7 +25,7 @@ from django.http import HttpResponse
 from fastapi import Depends, FastAPI, Response
 
 import klatch.flask
-from klatch.cache import ASGIMiddleware, Caches, KlatchError, checks, flight, owners
+from klatch.cache import ASGIMiddleware, Caches, KlatchError, checks, flight, wire
 from klatch.cache.purges import Entry, Purges
 from klatch.cache.requests import Request
 from klatch.cache.scopes import Scopes
@@ -461,10 +461,12 @@ class CacheTests(Base):
             contexts[0].run(a.cache.get_many, ["k", "other"], never), {"k": "outer inner", "other": "inner"}
         )
 
-    def test_names_that_look_like_the_place_of_a_value_are_sent_as_they_are(self):
-        a, b = self.two('"\\u0000"')
-        a.cache.get_many([1, 2], each("value"))
-        self.assertEqual(b.cache.get_many([1, 2], never), {1: "value", 2: "value"})
+    def test_values_follow_their_json_and_a_malformed_body_has_no_items(self):
+        fields = {"items": [{"value": b"a\nb"}, {"integer": 1}, {"value": b"{}"}]}
+        body = wire.pack(fields)
+        self.assertEqual(wire.unpack(body), fields)
+        for malformed in (body[:-1], body + b"x", b"", b"[]", b'{"items":[1]}', b'{"items":[{"length":"1"}]}'):
+            self.assertEqual(wire.unpack(malformed), {})
 
     def test_values_expire_everywhere(self):
         a, b = self.two(ttl=0.2)
@@ -503,7 +505,7 @@ class CacheTests(Base):
             Scopes("other application", "test", give("secret")).sign("4", data),
         ]
         for key, forged in enumerate(forgeries):
-            with mock.patch.object(owners, "Base64", give(owners.Base64(forged))):
+            with mock.patch.object(Scopes, "sign", give(forged)):
                 a.cache.get(key, give("genuine"))
             with mock.patch("pickle.loads") as loads:
                 self.assertEqual(b.cache.get(key, give("loaded")), "loaded")

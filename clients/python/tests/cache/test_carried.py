@@ -288,7 +288,7 @@ class RaceTests(Base):
             with Request():
                 ask(self.a)()
                 self.a.cache.get("x", never)
-        until(lambda: any(body.get("hits") for _, body in self.a.sent))
+        until(lambda: any(operation == "check" and "hits" in body for operation, body in self.a.sent))
 
 
 class FirstCallTests(Base):

@@ -134,6 +134,21 @@ class FloodTests(Base, IsolatedAsyncioTestCase):
         self.assertLessEqual(self.a.calls["invalidate"], MAX_IN_FLIGHT + count / 1000 + 1)
         self.assertEqual(set(self.b.cache.get_many(sample, each("new")).values()), {"new"})
 
+    async def test_waiting_invalidation_is_retried_after_its_failure_or_cancellation(self):
+        self.enterContext(mock.patch.object(lane, "MAX_DIRECT", 0))
+        for process in (self.a, self.b):
+            process.cache.get_many(["failed", "canceled"], each("old"))
+        self.a.fail("invalidate")
+        with self.assertRaises(KlatchError):
+            await self.a.cache.ainvalidate("failed")
+        canceled = asyncio.create_task(self.a.cache.ainvalidate("canceled"))
+        await asyncio.sleep(0)
+        canceled.cancel()
+        await asyncio.wait([canceled])
+        self.assertEqual(set(self.a.cache.get_many(["failed", "canceled"], each("new")).values()), {"new"})
+        self.a.fail()
+        until(lambda: set(self.b.cache.get_many(["failed", "canceled"], each("new")).values()) == {"new"})
+
     async def test_concurrent_misses_share_few_calls(self):
         count = 1000 * FLOOD
         self.a.cache.get("first", str)

@@ -9,7 +9,7 @@ from unittest import mock
 from django.http import HttpResponse
 from django.test import SimpleTestCase
 
-from klatch.cache import caller, flight
+from klatch.cache import caller, checks, flight
 from klatch.django import KlatchError
 
 from .. import start_node
@@ -232,6 +232,20 @@ class WriteTests(Processes, SimpleTestCase):
         self.assertEqual(self.tap.calls["put"], 1)
         self.tap.fail()
         until(lambda: in_request(lambda: self.a.get("k") or self.a.set("k", "value")).result())
+
+    def test_set_after_a_miss_that_has_only_timed_out_removes_the_old_value_before_it_returns(self):
+        self.a.get("another")
+        self.enterContext(mock.patch.object(checks, "run_in_background"))
+        for hung in (["get"], ["get", "check"]):
+            self.b.set("k", "old")
+            self.tap.fail(*hung, "invalidate")  # a retry in the background would have no effect
+            with request():
+                with mock.patch.object(checks, "READ_TIMEOUT", 0):
+                    self.assertIsNone(self.a.get("k"))
+                self.a.set("k", "new")
+            self.assertNotEqual(self.b.get("k"), "old")
+            self.tap.fail()
+            self.tap.checker.catch_up()
 
     def test_write_works_as_soon_as_an_outage_has_ended(self):
         self.tap.fail("check", "put")
