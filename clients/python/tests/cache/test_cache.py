@@ -899,6 +899,7 @@ class AsyncTests(Base, IsolatedAsyncioTestCase):
 
         async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://test") as browser:
             await browser.get("/thread")
+            a.cache._table().application.owners.settle()
             for path in ("/thread", "/loop"):
                 a.calls.clear()
                 self.assertEqual((await browser.get(path)).json(), ["0", "1", "2"])

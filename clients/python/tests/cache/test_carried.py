@@ -69,6 +69,7 @@ class Pages:
         self.get()
         self.page = lambda session: session["user"] and "".join(self.read(key) for key in "abc")
         self.get()
+        self.cache._table().application.owners.settle()
         self.version = "2"
 
     def test_page_with_a_session_and_hits_makes_one_call(self):
