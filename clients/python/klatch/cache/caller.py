@@ -2,7 +2,7 @@
 
 import math
 import time
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import NamedTuple, TypeVar
 
@@ -20,6 +20,7 @@ K = TypeVar("K")
 V = TypeVar("V")
 
 MAX_REMEMBERED = 10_000  # misses, and as many written scopes
+FORGOTTEN_INTERVAL = 1.0  # seconds; one stand-in serves the forgotten misses of that time
 
 
 class Value(NamedTuple):
@@ -50,6 +51,7 @@ class Caller:
         # For each page or fragment that Django has missed, whether it may be filled. See django/pages.py.
         self.pages: dict[str, bool] = {}
         self._misses: OrderedDict[Name, Miss] = OrderedDict()
+        self._forgotten: deque[Miss] = deque()  # stand-ins for the misses that had no room, the oldest first
         # For each scope that the caller has invalidated or written, a tick from after that.
         self._written: OrderedDict[str, int] = OrderedDict()
 
@@ -70,7 +72,10 @@ class Caller:
         checks = request.checks(self.table.application)
         after = checks[-1].serial - 1 if checks and request.has_locked else 0
         with self.table.application.lock:
-            _remember(self._misses, {name: Miss(request, item, expires, after) for name, item in items.items()})
+            misses = {name: Miss(request, item, expires, after) for name, item in items.items()}
+            for miss in _remember(self._misses, misses):
+                if not self._oldest_forgotten() or miss.expires > self._forgotten[-1].expires:
+                    self._forgotten.append(Miss(miss.request, {}, miss.expires + FORGOTTEN_INTERVAL))
 
     def is_private(self, name: Name) -> bool:
         """Report whether the caller's miss of a key was private, as in an outage. No fill may follow it."""
@@ -92,8 +97,9 @@ class Caller:
         """
         writes: dict[tuple[str, bool, int], Write] = {}
         refusals = []
+        forgotten = self._oldest_forgotten()
         for name, value in values.items():
-            miss = misses.get(name)
+            miss = misses.get(name) or forgotten
             item = self.table.item_of(name, *value)
             since = self._since(miss, name, value.tags) if miss else None
             is_too_large = "digest" in item and value.ttl > 0
@@ -142,6 +148,13 @@ class Caller:
                 return 0
             return max(self._written.get(scope, 0) for scope in self.table.scopes_of(name) + tags)
 
+    def _oldest_forgotten(self) -> Miss | None:
+        """Return a stand-in for the forgotten misses that still count. Any set may follow one of them."""
+        with self.table.application.lock:
+            while self._forgotten and time.monotonic() >= self._forgotten[0].expires:
+                self._forgotten.popleft()
+            return self._forgotten[0] if self._forgotten else None
+
     def _since(self, miss: Miss, name: Name, tags: tuple[str, ...]) -> Check:
         """Return the check after which somebody's delete drops a set that follows a miss."""
         return miss.request.first_check_after(self.table.application, max(miss.after, self.written_at(name, tags)))
@@ -164,12 +177,12 @@ class Caller:
             _remember(self._written, dict.fromkeys(scopes, request.barrier(application.checks)))
 
 
-def _remember(memory: OrderedDict[K, V], items: Mapping[K, V]) -> None:
+def _remember(memory: OrderedDict[K, V], items: Mapping[K, V]) -> list[V]:
+    """Add items, and return the oldest ones that had to make room."""
     for key, value in items.items():
         memory[key] = value
         memory.move_to_end(key)
-    while len(memory) > MAX_REMEMBERED:
-        memory.popitem(last=False)
+    return [memory.popitem(last=False)[1] for _ in range(len(memory) - MAX_REMEMBERED)]
 
 
 def refusal_of(name: Name, value: Value) -> str:

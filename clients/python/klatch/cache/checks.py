@@ -134,10 +134,14 @@ class Checks:
         carried = self.to_carry()
         return carried and Check(carried.sent, carried.sent, 0, carried.purges, carried.purges.epoch)
 
-    def note_timeout(self) -> None:
-        """Record that a read has waited in vain for its check, so that later reads do not wait."""
-        self.failing = True
-        self._log(TIMED_OUT)
+    def abandon(self) -> Check:
+        """Return a failed check for a read whose get has carried one, and has timed out.
+
+        Perhaps only the key's owner hangs. So a check in the background decides whether the caches go off.
+        """
+        run_in_background(self._make, False)
+        serial = tick()
+        return Check(serial, serial, time.monotonic())
 
     def catch_up(self) -> None:
         """Make a check for a write, which waits for it even in an outage. Raise KlatchError if it fails."""
@@ -164,7 +168,8 @@ class Checks:
             elif blocks_sender or (insist and not wait_for(in_flight, STUCK_AFTER)):
                 self._release(in_flight)
             elif not insist and not wait_for(in_flight, READ_TIMEOUT):
-                self.note_timeout()
+                self.failing = True
+                self._log(TIMED_OUT)
         # In an outage, requests run their loads at once. The checks go on without them, until one succeeds.
         now = time.monotonic()
         if (in_flight := self._in_flight) and now - self._sent_at >= STUCK_AFTER:

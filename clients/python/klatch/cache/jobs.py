@@ -45,6 +45,9 @@ class Job:
         assert request
         self._request = None
         request.__exit__()
+        if outer := current_reader.get():  # which must see the effects of the job's writes and locks
+            outer.expire_checks()
+            outer.has_locked |= request.has_locked
         return [fill for application in request.applications() for fill in application.owners.unfinished()]
 
 
@@ -60,12 +63,16 @@ def job(function: Callable[..., Any] | None = None, /) -> Any:
     """Treat background work as a web request, so that its reads of all caches share a check.
 
     Use it as "with job():" or "async with job():", or decorate a function, async or not, with "@job". A job sees every
-    invalidation and write that has returned before it began, and later ones within three seconds.
+    invalidation and write that has returned before it began, and later ones within three seconds. Inside a running
+    request or job, it continues that one.
     """
     if function is None:
         return Job()
     if not callable(function):
         raise TypeError('job takes a function, as in "@job", or no argument, as in "with job():"')
+
+    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+        raise TypeError('a generator runs only after its call has returned; put "with job():" around its consumer')
 
     def wrapper(*args: Any, **kwargs: Any) -> Any:
         with Job():

@@ -26,6 +26,10 @@ MAX_SENDERS = 3
 MAX_BYTES = 960 << 10  # of the values and tags of one call
 
 
+class Refused(KlatchError):
+    """A call has failed only because of its own keys, so the calls that wait go on."""
+
+
 class Batch(Generic[G, T, R]):
     """The keys of one call, which may belong to several callers."""
 
@@ -194,7 +198,7 @@ class Lane(Generic[G, T, R]):
             batch.result = self._send(batch.group, batch.items)
         except KlatchError as error:
             batch.error = error
-            if error.status == 503:
+            if error.status == 503 and not isinstance(error, Refused):
                 self._fail_queue(error)
 
     def _fail_queue(self, error: KlatchError) -> None:

@@ -18,7 +18,7 @@ from ..client.handover import Carried
 from ..client.process import SETTLE_TIMEOUT
 from . import checks
 from .checks import Check, Checks, Send
-from .lane import Batch, Lane
+from .lane import Batch, Lane, Refused
 from .purges import Entry, Purges
 from .scopes import SCOPE_LENGTH
 from .values import Data
@@ -99,6 +99,7 @@ class Owners:
             return self._get_and_wait(group, keys)
         items = {}
         oldest = None
+        deadline = time.monotonic() + checks.READ_TIMEOUT
         for own, batch in self._gets.run(group, dict.fromkeys(keys)):
             if batch.error:
                 items |= dict.fromkeys(own, FAILED)  # the client has logged an outage
@@ -107,6 +108,8 @@ class Owners:
             items |= {key: got[key] for key in own}
             if check and (not oldest or check.epoch < oldest.epoch):
                 oldest = check
+        if group.carries and not oldest and time.monotonic() >= deadline:
+            oldest = self._checks.abandon()
         return Got(items, oldest)
 
     def fill(self, group: Group, fills: Mapping[str, Fill], wait: bool) -> None:
@@ -171,13 +174,7 @@ class Owners:
         if group.since_check:
             body["sinceCheck"] = True
         limit = checks.READ_TIMEOUT + (MAX_WAIT if wait else 0)
-        deadline = time.monotonic() + limit
-        try:
-            items = self._send("get", body, carried, limit=limit).get("items") or ()
-        except KlatchError:
-            if carried and time.monotonic() >= deadline:
-                self._checks.note_timeout()
-            raise
+        items = self._send("get", body, carried, limit=limit).get("items") or ()
         check = self._checks.receive(carried)
         if carried and not check:
             return Got(dict.fromkeys(keys, AGAIN))
@@ -210,7 +207,7 @@ class Owners:
             carried = self._checks.to_carry()
             header = self._header(group)
             if group.op == "put" and "since" not in header:
-                raise KlatchError("unavailable", "the store has changed since the cache's miss", 503)
+                raise Refused("unavailable", "the store has changed since the cache's miss", 503)
             response = self._send("put", header | fields | {"items": list(items.values())}, carried, optional=quiet)
             replies = response.get("items", ())
             if len(replies) != len(items) or not all("status" in reply for reply in replies):
@@ -228,9 +225,7 @@ class Owners:
             items = {key: item for key, item in items.items() if results[key]["status"] == "stale"}
             if not items:
                 return Written(results, carried)
-        raise KlatchError(
-            "unavailable", "other nodes keep invalidating the key, so its owner has refused the write", 503
-        )
+        raise Refused("unavailable", "other nodes keep invalidating the key, so its owner has refused the write", 503)
 
 
 def item_of(key: str, signed: Data, tags: Sequence[str], ttl: float) -> Fields:

@@ -44,14 +44,21 @@ class Request(Reader):
     def within(outer: Reader | None, is_call: bool) -> "Request":
         """Return a request for work that another one has started, and whose context it has inherited.
 
-        That work needs a new check. But it may hold what the other has read, so the first check counts for a while.
+        That work needs a new check. But it may hold what the other has read, or set what the other has missed. So it
+        continues a running request. Of one that has ended, the first check counts for a while.
         """
         request = Request(is_call)
-        if isinstance(outer, Request):
+        if not isinstance(outer, Request):
+            return request
+        request.expire_checks()
+        if outer.ended:
             for application, checks in list(outer._checks.items()):
                 recent = [check for check in checks[:1] if time.monotonic() - check.sent_at < AFTERMATH]
                 request._checks[application] = recent
-                request.check_again(application.checks)
+        else:
+            request._checks = outer._checks
+            request.callers = outer.callers
+            request.has_locked = outer.has_locked
         return request
 
     def applications(self) -> list[Application]:

@@ -53,12 +53,16 @@ class Reader:
         self.ended = False
         self.has_locked = False  # whether it has got its session's lock or turn, or has added a key
         self.carried: dict[Checker, tuple[Carried, int]] = {}  # the latest unused checks, with their serial numbers
-        self._locked_at = 0
+        self._expired_at = 0
         self._written_at: dict[Checker, int] = {}
 
     def barrier(self, checker: Checker) -> int:
         """Return the tick of the request's last lock or write. Only a check with a higher serial number covers it."""
-        return max(self._locked_at, self._written_at.get(checker, 0))
+        return max(self._expired_at, self._written_at.get(checker, 0))
+
+    def expire_checks(self) -> None:
+        """End the cover of all earlier checks."""
+        self._expired_at = tick()
 
     def note_lock(self, checker: Checker | None = None, carried: Carried | None = None) -> None:
         """Record that the request has got its session's lock or turn. That call may have carried a check.
@@ -68,7 +72,7 @@ class Reader:
         """
         is_current = self._is_current(checker, carried)
         self.has_locked = True
-        self._locked_at = tick()
+        self.expire_checks()
         if checker and carried and is_current:
             self.carried[checker] = (carried, tick())
 

@@ -104,6 +104,15 @@ class BulkTests(Base):
         self.assertRaises(KlatchError, a.cache.invalidate, *range(20_000))
         self.assertLessEqual(a.calls["invalidate"], MAX_IN_FLIGHT)
 
+    def test_refusal_of_one_call_spares_the_waiting_ones(self):
+        self.enterContext(mock.patch.multiple(lane, MAX_DIRECT=0, MAX_SENDERS=1))
+        queued = SlowLoad(lane.Refused("unavailable", "stale", 503))
+        calls = lane.Lane(lambda group, _: queued() if group == "refused" else "stored", 1)
+        batches = [batch for group in ("refused", "other") for batch in calls.run_later(group, {"k": None})]
+        queued.finish.set()
+        batches[1].done.result(30)
+        self.assertEqual([batches[0].error, lane.result_of(batches[1])], [queued.value, "stored"])
+
     def test_greenlets_share_calls(self):
         self.assertEqual(run(GEVENT).split(), ["a", "b", "True"])
 
@@ -264,7 +273,10 @@ class HangTests(Base):
     def test_read_does_not_wait_again_after_a_get_that_has_carried_its_check(self):
         self.checks.catch_up()
         self.hang()
-        with mock.patch.object(checks, "run_in_background"):
+        with mock.patch.object(checks, "run_in_background") as later:
             self.assertEqual(spawn(self.cache.get, 1, str).result(30), "1")
         self.assertLessEqual({request.path for request in self.node.calls}, {"/v1/application-caches/get"})
+        self.assertFalse(self.checks.failing, "only the key's owner may hang")
+        function, *args = later.call_args.args
+        function(*args)
         self.assertTrue(self.checks.failing)

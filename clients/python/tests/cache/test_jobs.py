@@ -1,11 +1,12 @@
 """Background work that runs as a request."""
 
 import asyncio
-from unittest import IsolatedAsyncioTestCase
+import contextlib
+from unittest import IsolatedAsyncioTestCase, mock
 
 from django.test import SimpleTestCase
 
-from klatch.cache import job
+from klatch.cache import caller, job, requests
 from klatch.cache.requests import Request
 
 from .processes import give, holding, never, spawn
@@ -51,6 +52,21 @@ class JobTests(Base, IsolatedAsyncioTestCase):
                 a.cache.get("x", give(y))
         self.assertEqual([process.cache.get("x", give("new")) for process in (a, b)], ["new", "new"])
 
+    @mock.patch.object(requests, "AFTERMATH", 0)
+    def test_job_and_the_running_request_around_it_have_the_same_first_check(self):
+        for name, (read, build) in {
+            "inner": (contextlib.nullcontext, job),
+            "outer": (job, contextlib.nullcontext),
+        }.items():
+            a, b = self.two(name)
+            with Request():
+                with read():
+                    y = a.cache.get("y", give("old"))
+                b.cache.invalidate("x", "y")
+                with build():
+                    a.cache.get("x", give(y))
+            self.assertEqual([process.cache.get("x", give("new")) for process in (a, b)], ["new", "new"])
+
     async def test_job_waits_for_its_fills_only_at_its_end(self):
         a, _ = self.two()
         load = AsyncLoad("value")
@@ -69,6 +85,7 @@ class JobTests(Base, IsolatedAsyncioTestCase):
 
     def test_wrong_use_gets_a_specific_error(self):
         self.assertRaisesRegex(TypeError, "takes a function", job, "name")
+        self.assertRaisesRegex(TypeError, "generator", job, lambda: (yield))
         with (running := job()):
             self.assertRaisesRegex(RuntimeError, "already running", running.__enter__)
 
@@ -84,3 +101,30 @@ class DjangoJobTests(Processes, SimpleTestCase):
             spawn(self.b.delete, "k").result()
             self.a.set("k", "old")
         self.assertEqual(self.everywhere("k"), [None, None])
+
+    def test_job_and_the_running_request_around_it_have_the_same_misses(self):
+        for key, (miss, save) in enumerate([(contextlib.nullcontext, job), (job, contextlib.nullcontext)]):
+            with job():
+                with miss():
+                    self.a.get(key)
+                spawn(self.b.delete, key).result()
+                with save():
+                    self.a.set(key, "old")
+            self.assertEqual(self.everywhere(key), [None, None])
+
+    @mock.patch.object(caller, "MAX_REMEMBERED", 3)
+    def test_set_after_a_forgotten_miss_does_not_undo_a_delete(self):
+        for name, context in enumerate((job, contextlib.nullcontext)):
+            keys = [f"{name}-{number}" for number in range(10)]
+            with context():
+                self.a.get_many(keys)
+                spawn(self.b.delete, keys[0]).result()
+                self.a.set_many(dict.fromkeys(keys, "old"))
+            self.assertEqual(list(self.b.get_many(keys)), keys[1:])
+
+    @mock.patch.multiple(caller, MAX_REMEMBERED=3, AFTERMATH=-2)
+    def test_forgotten_miss_outside_a_job_expires_like_any_other(self):
+        self.a.get_many(range(10))
+        self.b.delete(0)
+        self.a.set(0, "new")
+        self.assertEqual(self.everywhere(0), ["new", "new"])
