@@ -50,8 +50,9 @@ final class Fills {
         Map<String, Object> body = cache.header(since.purges, since);
         body.put("version", 2);
         body.put("items", Item.jsonOf(items));
-        Map<String, Object> response =
-                calls.send(calls.call("fill", body).optional()).json();
+        Map<String, Object> response = calls.send(
+                        calls.call("fill", body).values(Item.valuesOf(items)).optional())
+                .json();
         Set<?> conflicts = Set.copyOf((List<?>) Objects.requireNonNullElse(response.get("conflicts"), List.of()));
         items.forEach(item -> item.result.complete(conflicts.contains(item.scope)));
     }

@@ -2,9 +2,9 @@ package klatch.cache;
 
 import static java.util.concurrent.CompletableFuture.completedFuture;
 
+import java.nio.ByteBuffer;
 import java.util.ArrayList;
 import java.util.Arrays;
-import java.util.Base64;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
@@ -23,16 +23,19 @@ final class Gets {
     /** The part of a response that is about one key. */
     private static final class Result {
         /** Stands for a response that lacks the check that the get has carried, and so has no items. */
-        static final Result UNCHECKED = new Result(Map.of(), null, false);
+        static final Result UNCHECKED = new Result(Map.of(), null, null, false);
 
         final Map<String, Object> item;
+        /** The value of a hit. An integer, which only other clients store, has no bytes and so does not decode. */
+        final byte[] bytes;
         /** The check that the get has carried, or null. */
         final Check check;
         /** Whether the key may be pending only because the response has had no room for its value. */
         final boolean isLeftOut;
 
-        Result(Map<String, Object> item, Check check, boolean isLeftOut) {
+        Result(Map<String, Object> item, byte[] bytes, Check check, boolean isLeftOut) {
             this.item = item;
+            this.bytes = bytes;
             this.check = check;
             this.isLeftOut = isLeftOut;
         }
@@ -112,7 +115,7 @@ final class Gets {
                 body.remove("since");
                 body.put("sinceCheck", true);
             }
-            Call call = calls.call("get", body).optional();
+            Call call = calls.call("get", body).acceptValues().optional();
             if (!carries) {
                 complete(items, calls.send(call), null);
                 return;
@@ -135,7 +138,7 @@ final class Gets {
             if (result.check != null) {
                 check.endLike(result.check);
             }
-            return result.isLeftOut ? ask(false) : completedFuture(read(result.item, purges));
+            return result.isLeftOut ? ask(false) : completedFuture(read(result.item, result.bytes, purges));
         }
 
         private CompletableFuture<Fetched> fail(Throwable error) {
@@ -146,7 +149,7 @@ final class Gets {
             return (check.done.isDone() ? check.done : checks.sendAlone(check)).thenApply(ignored -> Fetched.FAILED);
         }
 
-        private Fetched read(Map<String, Object> item, Purges purges) {
+        private Fetched read(Map<String, Object> item, byte[] bytes, Purges purges) {
             boolean isPrivate = Boolean.TRUE.equals(item.get("private"));
             if (!hasStatus(item, "hit")) {
                 return new Fetched(null, hasStatus(item, "pending"), isPrivate);
@@ -156,8 +159,6 @@ final class Gets {
             if (!cache.entries.mayUse(all, purges)) {
                 return Fetched.FAILED;
             }
-            // An integer, which only other clients store, has no bytes and so does not decode.
-            byte[] bytes = Base64.getDecoder().decode((String) item.getOrDefault("value", ""));
             long epoch = ((Number) item.getOrDefault("epoch", 0)).longValue();
             long millisLeft = ((Number) item.get("ttlMs")).longValue();
             return new Fetched(new Entry(bytes, all, isPrivate ? null : purges, epoch, millisLeft), false, isPrivate);
@@ -167,10 +168,13 @@ final class Gets {
     private static void complete(List<Item<Result>> items, Reply reply, Check check) {
         List<?> results = (List<?>) reply.json().get("items");
         boolean hasHit = results.stream().anyMatch(result -> hasStatus(Reply.object(result), "hit"));
+        ByteBuffer values = reply.trailer();
         for (int i = 0; i < items.size(); i++) {
             Map<String, Object> item = Reply.object(results.get(i));
             boolean isLeftOut = hasHit && hasStatus(item, "pending") && Boolean.TRUE.equals(item.get("private"));
-            items.get(i).result.complete(new Result(item, check, isLeftOut));
+            var bytes = new byte[((Number) item.getOrDefault("length", 0)).intValue()];
+            values.get(bytes);
+            items.get(i).result.complete(new Result(item, bytes, check, isLeftOut));
         }
     }
 

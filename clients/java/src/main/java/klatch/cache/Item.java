@@ -38,12 +38,25 @@ final class Item<R> {
         return items.stream().map(Item::toJson).collect(Collectors.toList());
     }
 
+    /** Returns the values that follow the {@linkplain #jsonOf JSON}. */
+    static List<byte[]> valuesOf(List<? extends Item<?>> items) {
+        return items.stream().filter(Item::isShared).map(Item::bytes).collect(Collectors.toList());
+    }
+
+    private boolean isShared() {
+        return value != null && !value.isTooLarge();
+    }
+
+    private byte[] bytes() {
+        return value.bytes;
+    }
+
     boolean hasValue() {
         return value != null;
     }
 
     int size() {
-        return OVERHEAD_BYTES + (value == null || value.isTooLarge() ? 0 : value.bytes.length);
+        return OVERHEAD_BYTES + (isShared() ? value.bytes.length : 0);
     }
 
     /** If the value is too large, the owner gets its digest. */
@@ -51,8 +64,8 @@ final class Item<R> {
         if (value == null) {
             return Map.of("key", scope);
         }
-        String field = value.isTooLarge() ? "digest" : "value";
-        String text = Base64.getEncoder().encodeToString(value.isTooLarge() ? Sha256.of(value.bytes) : value.bytes);
-        return Map.of("key", scope, field, text, "tags", tags, "ttlMs", value.millisLeft());
+        String field = isShared() ? "length" : "digest";
+        Object content = isShared() ? value.bytes.length : Base64.getEncoder().encodeToString(Sha256.of(value.bytes));
+        return Map.of("key", scope, field, content, "tags", tags, "ttlMs", value.millisLeft());
     }
 }

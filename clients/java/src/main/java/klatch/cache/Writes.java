@@ -188,7 +188,7 @@ final class Writes {
             if (op == Op.SET_AFTER_MISS) {
                 body.put("afterMiss", true);
             }
-            Call call = calls.call("put", body).slack(Calls.WRITE_SLACK);
+            Call call = calls.call("put", body).values(Item.valuesOf(items)).slack(Calls.WRITE_SLACK);
             return op == Op.SET_AFTER_MISS ? call.optional() : call;
         }
     }

@@ -29,6 +29,9 @@ public final class Call {
     public static final Object REMOVED = new Object();
 
     static final String MEDIA_TYPE = "application/vnd.klatch.session";
+    /** The type of a body with one line of JSON, followed by the values of a cache. */
+    static final String VALUES_TYPE = "application/vnd.klatch.values";
+
     private static final Pattern WAITING_PATHS = Pattern.compile("/v1/session(s/[^/]+)?/(lock|save|rotate)(\\?.*)?");
     private static final Gson GSON =
             new GsonBuilder().serializeNulls().disableHtmlEscaping().create();
@@ -168,6 +171,21 @@ public final class Call {
         json = fields;
         body = line(fields);
         return header("Content-Type", "application/json");
+    }
+
+    /** Appends the values of a cache to the {@link #json}, whose items have their lengths. */
+    public Call values(List<byte[]> values) {
+        int length =
+                body.length + values.stream().mapToInt(value -> value.length).sum();
+        ByteBuffer all = ByteBuffer.allocate(length).put(body);
+        values.forEach(all::put);
+        body = all.array();
+        return header("Content-Type", VALUES_TYPE);
+    }
+
+    /** Asks for the values of a cache in the response's {@linkplain Reply#trailer trailer}. */
+    public Call acceptValues() {
+        return header("Accept", VALUES_TYPE);
     }
 
     /**

@@ -41,7 +41,7 @@ public final class Reply {
     private final Map<String, Object> json;
     /** Whether the status is 2xx, but the body is not klatch's JSON, as with a proxy's maintenance page. */
     private final boolean lacksJson;
-    /** What follows the JSON: the binary attributes. */
+    /** What follows the JSON: the binary attributes, or the values of a cache. */
     private final ByteBuffer trailer;
 
     /** Reads the whole body. It throws IOException if that is incomplete or malformed. */
@@ -85,7 +85,7 @@ public final class Reply {
     }
 
     private static int jsonLength(String type, byte[] body) {
-        if (!type.equals(Call.MEDIA_TYPE)) {
+        if (!type.equals(Call.MEDIA_TYPE) && !type.equals(Call.VALUES_TYPE)) {
             return type.contains("json") ? body.length : 0;
         }
         for (int i = 0; i < body.length; i++) {
