@@ -356,6 +356,32 @@ describe("a request without a session", { timeout: 60_000 }, () => {
     });
   });
 
+  test("keeps the first check and the misses of the request that starts a job", async (t) => {
+    const { p, editor } = await startWarm(t);
+    await p.request(async () => {
+      assert.equal(await p.cache.get("set"), undefined);
+      await editor.invalidate("set", "loaded");
+      await p.caches.job(async () => {
+        await p.cache.set("set", "old");
+        await p.cache.get("loaded", () => "old");
+      });
+    });
+    assert.deepEqual([await editor.get("set"), await p.cache.get("loaded", () => "new")], [undefined, "new"]);
+  });
+
+  test("lets a delete overtake a set, also if a job has forgotten its miss", async (t) => {
+    const { p, editor } = await startWarm(t);
+    await p.caches.job(async () => {
+      await p.cache.get("first");
+      for (let batch = 0; batch < 33; batch++) {
+        await Promise.all(Array.from({ length: 1000 }, (_, i) => p.cache.get(`${batch}-${i}`)));
+      }
+      await editor.invalidate("first");
+      await Promise.all([p.cache.set("first", "old"), p.cache.set("unrelated", "new")]);
+    });
+    assert.deepEqual([await editor.get("first"), await editor.get("unrelated")], [undefined, "new"]);
+  });
+
   test("can come from Hono", async (t) => {
     const { p, editor } = await startWarm(t);
     const load = counted(() => "new");

@@ -135,11 +135,11 @@ class Cache {
   }
 
   async invalidateTag(...tags) {
-    await this.#invalidate(this.#scopes.ofTags(tags.flat()), this.#writes.inFlight());
+    await this.#invalidate(this.#scopes.ofTags(tags.flat()), this.#writes.allInFlight());
   }
 
   async invalidateAll() {
-    await this.#invalidate([this.#scopes.all], this.#writes.inFlight());
+    await this.#invalidate([this.#scopes.all], this.#writes.allInFlight());
   }
 
   /** `writes` are the earlier ones that nobody may have awaited. One that ran later would bring its value back. */

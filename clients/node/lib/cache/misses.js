@@ -17,13 +17,14 @@ class Misses {
   #misses = new Map(); // by the scope of the key
   /** @type {Map<string, Check | undefined>} */
   #changes = new Map(); // the scopes that the request has itself deleted or invalidated
+  #hasForgotten = false; // a miss, so that any set may be an old load
 
   /**
    * @param {string} key its scope
    * @param {Miss} miss
    */
   add(key, miss) {
-    remember(this.#misses, key, miss);
+    if (remember(this.#misses, key, miss)) this.#hasForgotten = true;
   }
 
   /**
@@ -34,7 +35,7 @@ class Misses {
    * @param {() => Check} checkAgain
    */
   noteChange(scopes, checkAgain) {
-    const check = this.#misses.size > 0 ? checkAgain() : undefined;
+    const check = this.#misses.size > 0 || this.#hasForgotten ? checkAgain() : undefined;
     for (const scope of scopes) remember(this.#changes, scope, check);
   }
 
@@ -46,7 +47,8 @@ class Misses {
    * @param {Check | undefined} firstCheck of the request, unless that has ended long ago
    */
   take(scopes, firstCheck) {
-    const miss = this.#misses.get(scopes[1]);
+    const forgotten = this.#hasForgotten && firstCheck ? { check: firstCheck, failed: false } : undefined;
+    const miss = this.#misses.get(scopes[1]) ?? forgotten;
     if (!miss) return undefined;
     this.#misses.delete(scopes[1]);
     const changed = scopes.filter((scope) => this.#changes.has(scope));
@@ -60,6 +62,8 @@ class Misses {
 }
 
 /**
+ * Returns whether older entries had to make room.
+ *
  * @template T
  * @param {Map<string, T>} map
  * @param {string} scope
@@ -67,8 +71,9 @@ class Misses {
  */
 function remember(map, scope, value) {
   map.set(scope, value);
-  if (map.size <= MAX_SCOPES) return;
+  if (map.size <= MAX_SCOPES) return false;
   for (const oldest of [...map.keys()].slice(0, MAX_SCOPES / 2)) map.delete(oldest);
+  return true;
 }
 
 module.exports = { Misses };

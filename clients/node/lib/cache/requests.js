@@ -1,6 +1,7 @@
 "use strict";
 
 const { AsyncLocalStorage } = require("node:async_hooks");
+const { Misses } = require("./misses.js");
 
 const AFTERMATH_MS = 60_000; // how long the first check of a request counts, once its response has ended
 
@@ -43,15 +44,21 @@ class Requests {
   /** The middleware. A WebSocket's messages are not requests, so each of their reads makes its own check. */
   serve(req, res, next) {
     if (req.upgrade || this.#context.getStore()?.work === res) return next();
-    return this.#run(res, this.#carriedFor(req), next);
+    return this.#run(new Request(this.#checks.serial, res), this.#carriedFor(req), next);
   }
 
+  /** A job may use what its caller has read, or set what that has missed. So it continues the calling request. */
   async job(fn) {
-    const job = new Job();
+    const outer = this.current();
+    const request = new Request(this.#checks.serial, new Job());
+    outer.misses ??= new Misses();
+    request.misses = outer.misses;
+    request.firstCheck = outer.firstCheck;
     try {
-      return await this.#run(job, undefined, fn);
+      return await this.#run(request, undefined, fn);
     } finally {
-      job.destroyed = true;
+      request.work.destroyed = true;
+      outer.firstCheck ??= request.firstCheck;
     }
   }
 
@@ -72,8 +79,7 @@ class Requests {
     return request;
   }
 
-  #run(work, carried, fn) {
-    const request = new Request(this.#checks.serial, work);
+  #run(request, carried, fn) {
     const admission = this.#checks.admit(request, carried);
     return admission ? admission.then(() => this.#context.run(request, fn)) : this.#context.run(request, fn);
   }

@@ -23,6 +23,8 @@ class Writes {
   #owners;
   /** @type {Map<string, Promise<string>>} */
   #latest = new Map(); // the last write of each key that has one in flight, by the key's scope
+  /** @type {Promise<unknown>} */
+  #all = Promise.resolve(); // resolves when all writes so far have ended
   /** @type {Batches<Header, Write, string>} */
   #batches = new Batches({ calls: MAX_CALLS, items: MAX_KEYS, sizeOf: ({ item }) => sizeOfItem(item) }, (...batch) =>
     this.#send(...batch),
@@ -62,6 +64,7 @@ class Writes {
     };
     const status = this.#latest.get(key)?.then(add) ?? add();
     this.#latest.set(key, status);
+    this.#all = Promise.allSettled([this.#all, status]).then(() => undefined);
     try {
       return await status;
     } finally {
@@ -72,10 +75,15 @@ class Writes {
   /**
    * Returns the last write in flight of each key that has one.
    *
-   * @param {string[]} keys their scopes; by default, all
+   * @param {string[]} keys their scopes
    */
-  inFlight(keys = [...this.#latest.keys()]) {
+  inFlight(keys) {
     return keys.flatMap((key) => this.#latest.get(key) ?? []);
+  }
+
+  /** Like `inFlight`, for all keys. One promise stands for them, so the cost does not depend on their number. */
+  allInFlight() {
+    return this.isIdle ? [] : [this.#all];
   }
 
   /**

@@ -13,7 +13,7 @@ import java.util.concurrent.TimeUnit;
 /** The checks of one web request, or of one call outside a request. It is thread-safe. */
 public final class Request {
     private static final int MAX_WRITTEN = 1_024;
-    private static final int MAX_MISSES = 1_024;
+    private static final int MAX_MISSES = 10_000;
     private static final int MAX_UNKEPT = 1_024;
     private static final long MAX_UNKEPT_BYTES = 16 << 20;
     /** How long the first check of a request counts for work that outlives the request. */
@@ -37,6 +37,7 @@ public final class Request {
 
     private long unkeptBytes;
     private boolean hasLocked;
+    private boolean hasForgottenMiss;
     private int renewals;
 
     /**
@@ -57,6 +58,11 @@ public final class Request {
         if (first == null) {
             first = earlier.first;
         }
+    }
+
+    /** Makes the request's next read use a new check. */
+    public void checkAgain() {
+        renew(null);
     }
 
     /** Returns the request's first check, or one that has failed if it has made none. */
@@ -153,15 +159,18 @@ public final class Request {
         }
         if (misses.size() > MAX_MISSES) {
             misses.remove(misses.keySet().iterator().next());
+            hasForgottenMiss = true;
         }
     }
 
     /**
      * Forgets the miss of a key, and returns the check after which a deletion makes its load outdated. That check has
-     * failed if the read has. Returns null if the request has not missed the key.
+     * failed if the read has. Returns null if the request has not missed the key. Once it has had to forget a miss, any
+     * key counts as missed.
      */
     synchronized Check takeMiss(List<String> scopes) {
-        return misses.remove(scopes);
+        Check since = misses.remove(scopes);
+        return since == null && hasForgottenMiss ? firstCheck() : since;
     }
 
     /** Notes a write of some keys of a cache. {@link #afterChange} gets the last two arguments. */

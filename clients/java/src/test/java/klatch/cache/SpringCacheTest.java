@@ -657,6 +657,34 @@ class SpringCacheTest extends SpringCacheFixture {
         }
     }
 
+    @Test
+    void nestedJobCachesNothingThatWasEvictedSinceTheOuterOneRead() {
+        CacheJobs.job(() -> {
+            assertNull(cache(first).get("put" + key));
+            elsewhere(() -> cache(second).evictIfPresent("put" + key));
+            elsewhere(() -> cache(second).evictIfPresent(key));
+            CacheJobs.job(() -> {
+                cache(first).put("put" + key, "old");
+                assertEquals("old", a.get(key, () -> "old"));
+            });
+        });
+        assertNull(cache(second).get("put" + key));
+        assertEquals("new", a.get(key, () -> "new"));
+    }
+
+    @Test
+    void putAfterAForgottenMissYieldsToAnEviction() {
+        CacheJobs.job(() -> {
+            IntStream.rangeClosed(0, 10_000)
+                    .forEach(i -> assertNull(cache(first).get(key + "-" + i)));
+            elsewhere(() -> cache(second).evictIfPresent(key + "-0"));
+            cache(first).put(key + "-0", "old");
+            cache(first).put(key, "unrelated");
+        });
+        assertNull(cache(second).get(key + "-0"));
+        assertEquals("unrelated", cache(second).get(key, String.class));
+    }
+
     @Import({Shop.class, Tolerant.class})
     static class TolerantShop {}
 

@@ -15,7 +15,26 @@ import klatch.cache.Request;
  * }</pre>
  */
 public final class CacheJobs {
-    private static final ThreadLocal<Caller> CURRENT = new ThreadLocal<>();
+    private static final ThreadLocal<Job> CURRENT = new ThreadLocal<>();
+
+    /** A job that is running. Only its own thread uses it. */
+    private static final class Job {
+        final Caller caller = new Caller(new Request());
+        final Job outer = CURRENT.get();
+        private boolean hasUsedCache;
+
+        /** The job learns only at its first use of a cache what it was called from. */
+        Caller innermost(Caller ofThread) {
+            if (ofThread != null && ofThread.web == caller) {
+                return ofThread;
+            }
+            if (!hasUsedCache) {
+                hasUsedCache = true;
+                caller.continueFrom(outer == null ? ofThread : outer.innermost(ofThread));
+            }
+            return caller;
+        }
+    }
 
     private CacheJobs() {}
 
@@ -28,23 +47,24 @@ public final class CacheJobs {
     }
 
     /**
-     * Runs work on the calling thread as a new request, and returns its result. The work sees every invalidation that has
-     * returned before this call. If klatch does not provide the caches, the work simply runs.
+     * Runs work on the calling thread as a request, and returns its result. The work sees every invalidation that has
+     * returned before this call. Inside a request or another job, it continues that one. If klatch does not provide the
+     * caches, the work simply runs.
      */
     public static <T> T job(Supplier<T> work) {
-        Caller outer = CURRENT.get();
-        var caller = new Caller(new Request());
-        CURRENT.set(caller);
+        var job = new Job();
+        CURRENT.set(job);
         try {
             return work.get();
         } finally {
-            caller.end();
-            CURRENT.set(outer);
+            job.caller.end();
+            CURRENT.set(job.outer);
         }
     }
 
-    /** Returns the Caller of this thread's job, or null. */
-    static Caller current() {
-        return CURRENT.get();
+    /** Returns the Caller of this thread's job, unless there is none, or the given one is inside it. Both may be null. */
+    static Caller innermost(Caller ofThread) {
+        Job job = CURRENT.get();
+        return job == null ? ofThread : job.innermost(ofThread);
     }
 }

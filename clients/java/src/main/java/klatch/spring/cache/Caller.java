@@ -49,6 +49,18 @@ final class Caller {
         }
     }
 
+    /**
+     * Makes this job continue the work of another Caller, which may be null. The job may use what the other has read, or
+     * put what the other has missed, so they share a Request.
+     */
+    void continueFrom(Caller outer) {
+        if (outer != null) {
+            request = outer.web == outer ? requestOf(outer) : outer.request;
+            request.checkAgain();
+            loads = outer.loads;
+        }
+    }
+
     /** Returns the Caller of a load function that this one has passed to a cache. */
     Caller forLoad() {
         var load = new Caller(this, false);

@@ -50,10 +50,7 @@ final class Callers implements AutoCloseable {
 
     /** Returns the Caller of this thread, or null. */
     Caller current() {
-        Caller caller = current.get();
-        Caller job = CacheJobs.current();
-        boolean isOutsideJob = job != null && (caller == null || caller.web != job);
-        return isOutsideJob ? job : caller;
+        return CacheJobs.innermost(current.get());
     }
 
     /** Sets the Caller of this thread, which may be null, and returns the previous one. */
