@@ -25,7 +25,7 @@ public final class CacheJobs {
 
         /** The job learns only at its first use of a cache what it was called from. */
         Caller innermost(Caller ofThread) {
-            if (ofThread != null && ofThread.web == caller) {
+            if (ofThread != null && caller.equals(ofThread.web)) {
                 return ofThread;
             }
             if (!hasUsedCache) {
