@@ -106,6 +106,10 @@ public class MvcCaches {
 
   /** Evicts in parallel, so that the nodes can store many evictions together, and one that fails skips no other. */
   private void evictEach(Cache cache, List<String> keys) {
+    if (keys.size() == 1) { // on another thread, it would not count as this request's, and would drop its next put
+      cache.evict(keys.get(0));
+      return;
+    }
     var evictions = keys.stream().map(key -> CompletableFuture.runAsync(() -> cache.evict(key), evictors));
     CompletableFuture.allOf(evictions.toArray(CompletableFuture[]::new)).join();
   }
