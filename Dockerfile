@@ -1,6 +1,6 @@
 # The image contains only the static binary, the CA certificates and their licenses. It has no shell and runs as an
 # unprivileged user. See docs/operations/docker.md.
-FROM golang:1.26.8-bookworm AS go
+FROM golang:1.27.5-bookworm AS go
 
 # The shops share this build context. Leaving them out means that editing a shop does not compile klatch again.
 FROM go AS source

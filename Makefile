@@ -268,8 +268,8 @@ test-clients: build ## lint and type-check the Java, Node.js and Python clients,
 
 .PHONY: test-keyv
 test-keyv: build ## run the Node.js cache under Keyv's own tests, cache-manager and NestJS, beside Redis
-	$(call need,redis-server bin/node24/bin/node clients/node/node_modules bin/keyv-libraries/node_modules)
-	bin/node24/bin/node --test clients/node/test/libraries/keyv.test.js
+	$(call need,redis-server node clients/node/node_modules bin/keyv-libraries/node_modules)
+	node --test clients/node/test/libraries/keyv.test.js
 
 .PHONY: test-django-cache
 test-django-cache: build ## run Django's own tests of cache backends on klatch's

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Installs the programs that the make targets need beyond Go: Debian packages system-wide, the rest inside the checkout.
-# This is the only script that calls sudo or a package manager. It skips what is already installed.
+# This is the only script that calls sudo or a package manager. It skips what is already installed. It needs JDK 25,
+# Maven 3.10 and Node.js 26, which Debian 12 lacks.
 #
 # Usage: tools.sh gate|full|all, for what .ci/run needs, what .ci/full needs, or what the manual runs need too.
 # tools.sh kubernetes installs only what make kubernetes-test needs, which is too large to include in the others.
@@ -11,9 +12,8 @@ cd "$(dirname "$0")/.."
 tier=$1
 
 packages=(
-	gcc libc6-dev postgresql pgbouncer nginx-light       # make test, make test-race
-	openjdk-17-jdk-headless maven haproxy openssl python3-redis  # make test-clients, make smoke
-	redis-server                                         # make test-clients
+	gcc libc6-dev postgresql pgbouncer nginx-light # make test, make test-race
+	haproxy openssl python3-redis redis-server     # make test-clients, make smoke
 )
 [ "$tier" = gate ] || [ "$tier" = runtimes ] || packages+=(
 	apache2-bin caddy prometheus chromium curl nftables iproute2          # make e2e, make clients
@@ -30,7 +30,6 @@ packages=(
 [ "$tier" != all ] || packages+=(python3-django-cacheops python3-limits ruby-activesupport)
 [ "$tier" != kubernetes ] ||
 	packages=(conntrack containernetworking-plugins iproute2 iptables jq libseccomp2 mount openssl postgresql util-linux)
-command -v npm >/dev/null || packages+=(nodejs npm)
 [ "$tier" != emulators ] || packages=(curl libunwind8 mount qemu-user util-linux)
 [ "$tier" != docs ] || packages=(python3-venv)
 
@@ -155,26 +154,15 @@ npm_install() { # DIRECTORY [ARGUMENT…]
 	npm install --loglevel=error --no-audit --no-fund --no-package-lock --ignore-scripts --prefix "$@"
 }
 
-# install_node24 installs the Node.js whose garbage collector clients/node/test/promotion.test.js measures.
-install_node24() {
-	[ ! -x "${NODE24_BINARY:-bin/node24/bin/node}" ] || return 0
-	if command -v micromamba >/dev/null; then
-		micromamba create -qy -p "$PWD/bin/node24" -c conda-forge nodejs=24.16.0
-	else
-		echo "There is no micromamba. Install Node.js 24 yourself, and set NODE24_BINARY to its path." >&2
-		status=1
-	fi
-}
-
 # install_python installs the frameworks and tools of clients/python. Debian 12's Python is too old for current Django.
 install_python() {
 	local requirements=clients/python/requirements-dev.txt pip=(bin/python/bin/python -m pip -q --disable-pip-version-check)
 	! cmp -s $requirements bin/python/installed || return 0
 	rm -rf bin/python
 	if command -v micromamba >/dev/null; then
-		micromamba create -qy -p "$PWD/bin/python" -c conda-forge python=3.13 pip
+		micromamba create -qy -p "$PWD/bin/python" -c conda-forge python=3.15 pip
 	else
-		python3.13 -m venv bin/python
+		python3.15 -m venv bin/python
 	fi
 	"${pip[@]}" install -r $requirements
 	install_django_tests bin/python
@@ -340,7 +328,6 @@ if [ "$tier" = emulators ]; then
 	exit $status
 fi
 npm_install clients/node
-install_node24
 install_java_servers
 install_spring_session
 install_python
