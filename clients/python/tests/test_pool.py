@@ -215,7 +215,7 @@ def interrupt_at(point, function, *args):
     points = itertools.count()
 
     def profile(frame, event, arg):
-        # Since 3.14, a profiler sees a lock's __enter__ return, but no signal handler may run before the block starts:
+        # A profiler sees a lock's __enter__ return, but no signal handler may run before the block starts:
         # https://github.com/python/cpython/issues/148874
         if event == "c_return" and arg.__name__ == "__enter__":
             return

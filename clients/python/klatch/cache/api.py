@@ -1,13 +1,10 @@
 """The public classes."""
 
-# Otherwise, each read would evaluate the annotations of a nested function, which costs more than a hit.
-from __future__ import annotations
-
 import functools
 import inspect
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from types import ModuleType
-from typing import Any, TypeVar, overload
+from typing import Any, overload
 
 from ..client import Client
 from ..client.options import Options, parse_options, settings_of
@@ -19,10 +16,6 @@ from .memory import MemoryClient
 from .requests import Request
 from .scopes import Key, Name, Scopes, check_name, name_of
 from .table import Table
-
-K = TypeVar("K", bound=Key)
-V = TypeVar("V")
-F = TypeVar("F", bound=Callable[..., Any])
 
 Tags = Callable[[Any, Any], Iterable[Key] | None]
 
@@ -129,7 +122,7 @@ class Cache:
         self._tables: dict[Application, Table] = {}
         self._decorated: Callable[..., Any] | None = None  # the function that cached() has wrapped
 
-    def get(self, key: K, load: Callable[[K], V]) -> V:
+    def get[K: Key, V](self, key: K, load: Callable[[K], V]) -> V:
         """Return a key's value. On a miss, one caller in the cluster runs load(key), and the others wait for it.
 
         If load raises an exception, nothing is cached, and this process's callers that share that load get the
@@ -145,7 +138,7 @@ class Cache:
         found = table.hit_without_call(request, name)
         return found.value if found else Read(table, request, load_one).run([name])[name]
 
-    def get_many(self, keys: Iterable[K], load: Callable[[list[K]], Mapping[K, V]]) -> dict[K, V | None]:
+    def get_many[K: Key, V](self, keys: Iterable[K], load: Callable[[list[K]], Mapping[K, V]]) -> dict[K, V | None]:
         """Like get, for many keys. load gets the missing keys, and returns a dict. A key that it omits has None."""
         names = _names_of(keys)
         values = self._read_many(names, load)
@@ -166,12 +159,12 @@ class Cache:
         """Like invalidate, for all values of this cache."""
         self._invalidate([self._scopes.all])
 
-    async def aget(self, key: K, load: Callable[[K], Awaitable[V]]) -> V:
+    async def aget[K: Key, V](self, key: K, load: Callable[[K], Awaitable[V]]) -> V:
         if found := self._table().hit_without_call(Request.of_caller(), name_of(key)):  # spares a hit the greenlet
             return found.value
         return await _on_loop(self.get, key, _awaiting(load))
 
-    async def aget_many(
+    async def aget_many[K: Key, V](
         self, keys: Iterable[K], load: Callable[[list[K]], Awaitable[Mapping[K, V]]]
     ) -> dict[K, V | None]:
         names = _names_of(keys)
@@ -194,10 +187,10 @@ class Cache:
         await self._ainvalidate([self._scopes.all])
 
     @overload
-    def cached(self, function: F, *, key: Callable[..., Key] | None = None) -> F: ...
+    def cached[F: Callable[..., Any]](self, function: F, *, key: Callable[..., Key] | None = None) -> F: ...
 
     @overload
-    def cached(self, *, key: Callable[..., Key]) -> Callable[[F], F]: ...
+    def cached[F: Callable[..., Any]](self, *, key: Callable[..., Key]) -> Callable[[F], F]: ...
 
     def cached(self, function: Any = None, *, key: Callable[..., Key] | None = None) -> Any:
         """Decorate a function, async or not, so that it becomes this cache's load.
@@ -276,7 +269,7 @@ def _sets_cookie(value: Any) -> bool:
     return "Set-Cookie" in getattr(value, "headers", ()) or bool(getattr(value, "cookies", None))
 
 
-def _names_of(keys: Iterable[K]) -> dict[K, Name]:
+def _names_of[K: Key](keys: Iterable[K]) -> dict[K, Name]:
     if isinstance(keys, str):
         raise TypeError("get_many needs a list of keys, and not one string")
     return {key: name_of(key) for key in keys}
@@ -289,12 +282,12 @@ def _greenlets() -> ModuleType:
     return greenlets
 
 
-def _on_loop(function: Callable[..., V], *args: Any) -> Awaitable[V]:
+def _on_loop[V](function: Callable[..., V], *args: Any) -> Awaitable[V]:
     """Run synchronous code without blocking the event loop. A cancellation raises GreenletExit where the code waits."""
     return _greenlets().run_cancelable(functools.partial(function, *args))
 
 
-def _awaiting(load: Callable[[Any], Awaitable[V]]) -> Callable[[Any], V]:
+def _awaiting[V](load: Callable[[Any], Awaitable[V]]) -> Callable[[Any], V]:
     """Return the form of an async load function that code under _on_loop can call."""
 
     async def in_task(loads: Any, argument: Any) -> V:

@@ -2,6 +2,7 @@
 
 import contextlib
 import inspect
+from annotationlib import Format
 from collections.abc import Callable
 from inspect import Parameter, Signature
 from typing import Any
@@ -18,7 +19,7 @@ def signature_of(function: Callable[..., Any]) -> Signature:
     """
     with contextlib.suppress(Exception):  # an annotation may name what is only imported for type checkers
         return inspect.signature(function, eval_str=True)
-    return inspect.signature(function)
+    return inspect.signature(function, annotation_format=Format.FORWARDREF)
 
 
 def key_maker(signature: Signature, key: Callable[..., Key] | None) -> Callable[..., Key]:
@@ -48,9 +49,9 @@ def _takes_names(key: Callable[..., Key], signature: Signature) -> bool:
     if any(each.kind not in _NAMED for each in signature.parameters.values()):
         return False
     try:
-        own = inspect.signature(key)
+        own = inspect.signature(key, annotation_format=Format.FORWARDREF)
         own.bind(**signature.parameters)
-    except (TypeError, ValueError):  # a built-in function may have no signature
+    except TypeError, ValueError:  # a built-in function may have no signature
         return False
     named = (
         each.kind in _NAMED and name in signature.parameters

@@ -4,7 +4,7 @@ import math
 import time
 from collections import OrderedDict, deque
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from ..client.cluster import logger
 from .checks import Check
@@ -15,9 +15,6 @@ from .scopes import Name
 from .table import MAX_TTL, Found, Table
 from .values import Data
 from .writes import Write, send
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 MAX_REMEMBERED = 10_000  # misses, and as many written scopes
 FORGOTTEN_INTERVAL = 1.0  # seconds; one stand-in serves the forgotten misses of that time
@@ -177,7 +174,7 @@ class Caller:
             _remember(self._written, dict.fromkeys(scopes, request.barrier(application.checks)))
 
 
-def _remember(memory: OrderedDict[K, V], items: Mapping[K, V]) -> list[V]:
+def _remember[K, V](memory: OrderedDict[K, V], items: Mapping[K, V]) -> list[V]:
     """Add items, and return the oldest ones that had to make room."""
     for key, value in items.items():
         memory[key] = value

@@ -47,7 +47,7 @@ class Check:
     epoch: int = 0
     covers_until: float = 0
 
-    def includes(self, other: "Check") -> bool:
+    def includes(self, other: Check) -> bool:
         """Report whether data that is as new as this check is new enough for a request with the other one."""
         if self is other:
             return True

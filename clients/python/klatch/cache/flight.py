@@ -20,7 +20,7 @@ class Flight:
     The caller of each method must hold the application's lock.
     """
 
-    def __init__(self, name: Name, scopes: tuple[str, str], since: Check, previous: "Flight | None") -> None:
+    def __init__(self, name: Name, scopes: tuple[str, str], since: Check, previous: Flight | None) -> None:
         """previous is the key's flight that this one replaces, if any."""
         self.name = name
         self.scopes = scopes  # of the cache and of the key

@@ -5,14 +5,12 @@ import functools
 import inspect
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import Any, TypeVar, overload
+from typing import Any, overload
 
 from ..client.call import OPTIONAL_TIMEOUT
 from ..client.handover import current_reader
 from .requests import Request
 from .waiting import wait_for_all
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 
 class Job:
@@ -20,7 +18,7 @@ class Job:
 
     _request: Request | None = None
 
-    def __call__(self, function: F) -> F:
+    def __call__[F: Callable[..., Any]](self, function: F) -> F:
         return job(function)
 
     def __enter__(self) -> None:
@@ -56,7 +54,7 @@ def job() -> Job: ...
 
 
 @overload
-def job(function: F, /) -> F: ...
+def job[F: Callable[..., Any]](function: F, /) -> F: ...
 
 
 def job(function: Callable[..., Any] | None = None, /) -> Any:

@@ -9,14 +9,9 @@ import threading
 from collections import deque
 from collections.abc import Callable, Hashable, Iterable, Mapping
 from concurrent.futures import Future
-from typing import Generic, TypeVar
 
 from ..client.errors import KlatchError
 from .waiting import run_in_background, wait_for
-
-G = TypeVar("G", bound=Hashable)  # a group: what the keys of one call have in common
-T = TypeVar("T")  # what is sent for a key
-R = TypeVar("R")  # the result of a call
 
 # A caller makes its own call if it can, which is the fastest. Otherwise its keys wait for a background thread. Those
 # threads have their own limit, because a caller on an event loop cannot go on while synchronous code blocks that loop.
@@ -30,7 +25,7 @@ class Refused(KlatchError):
     """A call has failed only because of its own keys, so the calls that wait go on."""
 
 
-class Batch(Generic[G, T, R]):
+class Batch[G: Hashable, T, R]:
     """The keys of one call, which may belong to several callers."""
 
     result: R
@@ -42,7 +37,7 @@ class Batch(Generic[G, T, R]):
         self.error: Exception | None = None
 
 
-class Queued(Batch[G, T, R]):
+class Queued[G: Hashable, T, R](Batch[G, T, R]):
     """A batch for a background thread."""
 
     def __init__(self, group: G) -> None:
@@ -64,8 +59,10 @@ class Queued(Batch[G, T, R]):
             loop.call_soon_threadsafe(self._events[loop].set)
 
 
-class Lane(Generic[G, T, R]):
+class Lane[G: Hashable, T, R]:
     """The calls of one kind. It is thread-safe.
+
+    G is a group, which is what the keys of one call have in common. T is what is sent for a key, and R a call's result.
 
     send(group, items) makes a call. Without size_of, an item only names its key, so two callers can share it.
     unattended gets the end of each call that its caller does not wait for, under each of the call's keys.
@@ -220,7 +217,7 @@ class Lane(Generic[G, T, R]):
             batch.done.set_result(None)
 
 
-def result_of(batch: Batch[G, T, R]) -> R:
+def result_of[G: Hashable, T, R](batch: Batch[G, T, R]) -> R:
     """Return the result of an ended call, or raise its error. Each of a call's callers gets an exception of its own."""
     if batch.error:
         raise copy.copy(batch.error) if isinstance(batch, Queued) else batch.error

@@ -54,7 +54,7 @@ class Group(NamedTuple):
     since_check: bool = False  # whether that check is its "since"
 
     @classmethod
-    def of(cls, cache: str, since: Check | None, **more: Any) -> "Group":
+    def of(cls, cache: str, since: Check | None, **more: Any) -> Group:
         return cls(cache, since.purges, since.epoch, **more) if since else cls(cache, **more)
 
 

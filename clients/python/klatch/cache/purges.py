@@ -17,7 +17,7 @@ class Entry:
 
     data: Data  # which each caller decodes for itself
     scopes: tuple[str, ...]  # of the cache, the key, and then the tags
-    purges: "Purges | None"  # the only Purges that can judge epoch; None for a value that the process must not keep
+    purges: Purges | None  # the only Purges that can judge epoch; None for a value that the process must not keep
     epoch: int  # at which the value was valid
     expires: float  # in time.monotonic()
     overrides: bool = False  # whether it was loaded because the owner's value does not decode in this process

@@ -34,14 +34,14 @@ class Request(Reader):
         self._began = 0  # the tick of the first read that has needed a call of "check"
 
     @staticmethod
-    def of_caller() -> "Request":
+    def of_caller() -> Request:
         request = current.get()
         if isinstance(request, Request) and not request.ended:
             return request
         return Request.within(request, is_call=True)
 
     @staticmethod
-    def within(outer: Reader | None, is_call: bool) -> "Request":
+    def within(outer: Reader | None, is_call: bool) -> Request:
         """Return a request for work that another one has started, and whose context it has inherited.
 
         That work needs a new check. But it may hold what the other has read, or set what the other has missed. So it

@@ -30,6 +30,6 @@ def unpack(body: bytes) -> dict[str, Any]:
             if length := item.pop("length", 0):
                 item["value"] = body[start : start + length]
                 start += length
-    except (AttributeError, TypeError, ValueError):
+    except AttributeError, TypeError, ValueError:
         return {}
     return fields if start == len(body) else {}

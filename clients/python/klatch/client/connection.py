@@ -66,7 +66,7 @@ class Response(NamedTuple):
         """Return the body's JSON object, or an empty one for any other body, such as that of a load balancer."""
         try:
             value = json.loads(self.body)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return {}
         return value if isinstance(value, dict) else {}
 
@@ -81,7 +81,7 @@ class Dialer:
         self._pid = os.getpid()
         self._server_name = server_name.partition("%")[0].rstrip(".")  # certificates have no IPv6 zone or final dot
 
-    def dial(self, timeout: float) -> "Connection":
+    def dial(self, timeout: float) -> Connection:
         """Return a new connection, or raise OSError."""
         deadline = call_time() + timeout
         sock = socket.create_connection(self._address, time_until(deadline))
@@ -167,7 +167,7 @@ class Connection:
         while rest:
             try:
                 rest = rest[self._socket.send(rest) :]
-            except (ConnectionError, ssl.SSLEOFError):
+            except ConnectionError, ssl.SSLEOFError:
                 return  # the node may have responded early and closed, as with 413
             except _WOULD_BLOCK:
                 pass
@@ -242,7 +242,7 @@ class _Reader:
             # A signal handler has raised an exception in one of the callbacks below, such as SystemExit. Pass it on.
             # Inside an except clause, Python has replaced it with the exception that the clause is handling.
             raise (error.__context__ or error) from None
-        except (httptools.HttpParserError, httptools.HttpParserUpgrade):
+        except httptools.HttpParserError, httptools.HttpParserUpgrade:
             raise ConnectionError("malformed response") from None
         # If the server has sent more than one response, fail, so that the connection is closed. If it stayed open, the
         # next call could take the extra response for its own, and see another user's session.

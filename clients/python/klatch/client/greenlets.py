@@ -14,7 +14,7 @@ import selectors
 import socket
 import threading
 from collections.abc import Awaitable, Callable
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import anyio
 from greenlet import getcurrent, greenlet
@@ -22,14 +22,12 @@ from greenlet import getcurrent, greenlet
 from .lag import LagMeter
 from .waiting import current_waiter, set_current_waiter
 
-T = TypeVar("T")
-
 # The most seconds by which a blocked event loop extends a function's timeouts. Calls to a hung node must still end.
 MAX_LAG = 30.0
 MAX_SPARE = 256  # the most idle greenlets of a thread
 
 
-async def run_cancelable(function: Callable[[], T]) -> T:
+async def run_cancelable[T](function: Callable[[], T]) -> T:
     """Run a function that takes no lock. A cancellation ends it at once, and closes the connection that it is using."""
     with _Runner(function) as runner:
         while runner.advance():
@@ -37,7 +35,7 @@ async def run_cancelable(function: Callable[[], T]) -> T:
         return runner.result
 
 
-async def run_to_end(function: Callable[[], T]) -> T:
+async def run_to_end[T](function: Callable[[], T]) -> T:
     """Run a function that may lock or write, and delay any cancellation until it has returned.
 
     When the cancellation comes, a node may already have granted the lock. If the function were stopped before it read
@@ -62,7 +60,7 @@ async def run_to_end(function: Callable[[], T]) -> T:
     return runner.result
 
 
-def await_in_task(function: Callable[[Any], Awaitable[T]], argument: Any) -> T:
+def await_in_task[T](function: Callable[[Any], Awaitable[T]], argument: Any) -> T:
     """Return the result of an async function to code under run_cancelable. The function runs in the caller's task."""
     return current_waiter().await_in_task(function, argument)
 
@@ -90,7 +88,7 @@ def _serve() -> None:
 _spare = _Spare()
 
 
-class _Runner(Generic[T]):
+class _Runner[T]:
     """Runs one function in a greenlet. As a waiting.Waiter, it suspends the greenlet wherever a call would block.
 
     The request's task calls advance(), awaits what is in awaited, and repeats that until the function has returned.
@@ -109,7 +107,7 @@ class _Runner(Generic[T]):
         self._meter = LagMeter.of(self._loop)
         self._lag_before = self._meter.total()
 
-    def __enter__(self) -> "_Runner[T]":
+    def __enter__(self) -> _Runner[T]:
         self._meter.add_user()
         return self
 

@@ -123,7 +123,7 @@ class Errand:
         self.headers: Mapping[str, str] = {HEADER: self._carried.position} if self._carried else {}
 
     @classmethod
-    def of(cls, route: str, checker: Checker | None) -> "Errand | None":
+    def of(cls, route: str, checker: Checker | None) -> Errand | None:
         """Return None, unless a request is reading its session, or is asking for its lock or turn."""
         reader = current_reader.get()
         if reader and not reader.ended and (route in _READS or route.startswith(_LOCK)):

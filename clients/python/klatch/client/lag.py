@@ -7,7 +7,7 @@ import weakref
 
 TICK = 0.01  # seconds; a handler that blocks the loop for less may go unnoticed
 
-_meters: weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, "LagMeter"] = weakref.WeakKeyDictionary()
+_meters: weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, LagMeter] = weakref.WeakKeyDictionary()
 
 
 class LagMeter:
@@ -22,7 +22,7 @@ class LagMeter:
         self._due = math.inf  # when the next timer should fire; infinite if there is none
 
     @staticmethod
-    def of(loop: asyncio.AbstractEventLoop) -> "LagMeter":
+    def of(loop: asyncio.AbstractEventLoop) -> LagMeter:
         return _meters.get(loop) or _meters.setdefault(loop, LagMeter())
 
     def total(self) -> float:

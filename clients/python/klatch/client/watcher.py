@@ -48,7 +48,7 @@ class Watcher:
     Only a node's response closes a socket, so an outage closes none.
     """
 
-    def __init__(self, client: "Client") -> None:
+    def __init__(self, client: Client) -> None:
         self._client = client
         self._watches: OrderedDict[Watch, None] = OrderedDict()  # the one whose read is the oldest first
         self._mutex = threading.Lock()

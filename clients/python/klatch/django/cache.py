@@ -1,8 +1,5 @@
 """The backend for Django's CACHES."""
 
-# Otherwise, each read would evaluate the annotations of a nested function, which costs more than a hit.
-from __future__ import annotations
-
 import math
 import operator
 import threading

@@ -43,7 +43,7 @@ def _scoped(call: Callable[..., Any]) -> Callable[..., Any]:
     is_async = inspect.iscoroutinefunction(call)
 
     @functools.wraps(call)
-    def handle(self: "SessionMiddleware", request: HttpRequest) -> Any:
+    def handle(self: SessionMiddleware, request: HttpRequest) -> Any:
         if current_request.get() is request:  # already wrapped: a subclass's __call__ has called super()
             return call(self, request)
         if is_async or self.async_mode:
@@ -65,7 +65,7 @@ def _scoped(call: Callable[..., Any]) -> Callable[..., Any]:
             locks_of(request).end_turn()
             self._unlock(request)
 
-    async def ahandle(self: "SessionMiddleware", request: HttpRequest) -> HttpResponseBase:
+    async def ahandle(self: SessionMiddleware, request: HttpRequest) -> HttpResponseBase:
         locked = is_on_locked_path(request)
         token = current_request.set(request)
         try:

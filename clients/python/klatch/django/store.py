@@ -365,7 +365,7 @@ class SessionStore(BaseSession, SessionBase):
         self._choose_proof()
         super()._rotate(options)
 
-    def _store_of_request(self, key: str) -> "SessionStore | None":
+    def _store_of_request(self, key: str) -> SessionStore | None:
         """Return request.session if that is another SessionStore for the same session key, and otherwise None."""
         own = getattr(current_request.get(), "session", None)
         if not isinstance(own, SessionStore) or own is self or key != own.remote.key:

@@ -7,17 +7,14 @@ import contextvars
 import logging
 from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar
 
 from .locks import Locks
-
-T = TypeVar("T")
 
 logger = logging.getLogger("klatch")
 
 # The locked blocks that the running code is inside, outermost first. An asyncio task or a sync_to_async call that is
 # started in a block inherits this value.
-_entered: contextvars.ContextVar[tuple["Block", ...]] = contextvars.ContextVar("klatch_blocks", default=())
+_entered: contextvars.ContextVar[tuple[Block, ...]] = contextvars.ContextVar("klatch_blocks", default=())
 
 
 class Block(abc.ABC):
@@ -136,7 +133,7 @@ async def end_abandoned_blocks(locks: Locks) -> None:
             await block.__aexit__(GeneratorExit, GeneratorExit(), None)
 
 
-async def uninterrupted(work: Awaitable[T], grace: float | None = None) -> T:
+async def uninterrupted[T](work: Awaitable[T], grace: float | None = None) -> T:
     """Await work, and delay any cancellation until it is done.
 
     The work may run in a thread, which cannot be stopped. If a canceled request ended at once, and a node then granted

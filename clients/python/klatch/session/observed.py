@@ -49,7 +49,7 @@ class Accesses:
 
 
 def _reading(method: Callable[..., Any]) -> Callable[..., Any]:
-    def observe(self: "ObservedDict", key: Any, *args: Any) -> Any:
+    def observe(self: ObservedDict, key: Any, *args: Any) -> Any:
         self.accesses.record_read(key)
         return method(self, key, *args)
 
@@ -57,7 +57,7 @@ def _reading(method: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def _listing(listed: str, method: Callable[..., Any]) -> Callable[..., Any]:
-    def observe(self: "ObservedDict", *args: Any) -> Any:
+    def observe(self: ObservedDict, *args: Any) -> Any:
         self.accesses.record_listing(listed)
         return method(self, *args)
 

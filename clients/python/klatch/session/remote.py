@@ -161,7 +161,7 @@ class RemoteSession:
         self.read()
         self._prefetched = True
 
-    def rewind(self, earlier: "RemoteSession") -> None:
+    def rewind(self, earlier: RemoteSession) -> None:
         """Go back to the state that this object had before it took the lock.
 
         earlier is a copy of this object from that time. The changes that the request made before the lock are based on

@@ -418,14 +418,26 @@ class CacheTests(Base):
     def test_decorated_function_has_evaluated_annotations_if_they_exist(self):
         a, b = self.two()
 
-        def route(id: "UUID"):
+        def route(id: "UUID"):  # noqa: UP037
             pass
 
-        def typed(id: "Unknown"):  # noqa: F821
+        def typed(id: "Unknown"):  # noqa: F821, UP037
             pass
 
         signatures = [inspect.signature(a.cache.cached(route)), inspect.signature(b.cache.cached(typed))]
         self.assertEqual([each.parameters["id"].annotation for each in signatures], [UUID, "Unknown"])
+
+    def test_annotations_may_name_what_is_only_imported_for_type_checkers(self):
+        a, _ = self.two()
+
+        def key(id: Unknown):  # noqa: F821
+            return id
+
+        @a.cache.cached(key=key)
+        def product(db: Unknown, id: int):  # noqa: F821
+            return db
+
+        self.assertEqual([product("first", 1), product("second", 1)], ["first", "first"])
 
     def test_enum_or_date_is_the_key_that_a_row_or_a_url_has(self):
         a, b = self.two()
