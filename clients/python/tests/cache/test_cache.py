@@ -430,7 +430,7 @@ class CacheTests(Base):
     def test_annotations_may_name_what_is_only_imported_for_type_checkers(self):
         a, _ = self.two()
 
-        def key(id: Unknown):  # noqa: F821
+        def key(db: Unknown, id: int):  # noqa: F821
             return id
 
         @a.cache.cached(key=key)
