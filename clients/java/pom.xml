@@ -21,20 +21,21 @@
   </modules>
 
   <properties>
-    <maven.compiler.release>11</maven.compiler.release>
-    <maven.compiler.testRelease>17</maven.compiler.testRelease>
+    <!-- README.md says why this is not 25. -->
+    <maven.compiler.release>21</maven.compiler.release>
     <maven.compiler.parameters>true</maven.compiler.parameters>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
-    <caffeine.version>3.2.2</caffeine.version>
-    <tomcat.version>10.1.48</tomcat.version>
+    <caffeine.version>3.3.1</caffeine.version>
+    <pmd.version>7.30.0</pmd.version>
+    <tomcat.version>10.1.63</tomcat.version>
     <tomcat11.version>11.0.30</tomcat11.version>
-    <spring.version>6.2.12</spring.version>
-    <spring-boot.version>3.5.7</spring-boot.version>
-    <spring-boot4.version>4.0.0</spring-boot4.version>
-    <spring-security.version>6.5.6</spring-security.version>
-    <spring-session.version>3.5.3</spring-session.version>
-    <authorization-server.version>1.5.3</authorization-server.version>
-    <spring-data.version>3.5.5</spring-data.version>
+    <spring.version>6.2.19</spring.version>
+    <spring-boot.version>3.5.16</spring-boot.version>
+    <spring-boot4.version>4.2.1</spring-boot4.version>
+    <spring-security.version>6.5.11</spring-security.version>
+    <spring-session.version>3.5.7</spring-session.version>
+    <authorization-server.version>1.5.8</authorization-server.version>
+    <spring-data.version>3.5.13</spring-data.version>
     <!-- The version's suffix. Maven allows only a few names of properties there. -->
     <changelist/>
     <!-- The module tomcat overrides these four. This POM itself has no tests, and is not published. -->
@@ -52,12 +53,12 @@
     <dependency>
       <groupId>org.apache.httpcomponents.core5</groupId>
       <artifactId>httpcore5</artifactId>
-      <version>5.3.6</version>
+      <version>5.5.1</version>
     </dependency>
     <dependency>
       <groupId>com.google.code.gson</groupId>
       <artifactId>gson</artifactId>
-      <version>2.13.2</version>
+      <version>2.15.0</version>
       <exclusions>
         <exclusion>
           <groupId>*</groupId>
@@ -111,7 +112,7 @@
     <dependency>
       <groupId>io.micrometer</groupId>
       <artifactId>micrometer-core</artifactId>
-      <version>1.15.5</version>
+      <version>1.18.1</version>
       <scope>provided</scope>
     </dependency>
     <dependency>
@@ -172,7 +173,7 @@
     <dependency>
       <groupId>redis.clients</groupId>
       <artifactId>jedis</artifactId>
-      <version>6.0.0</version>
+      <version>8.0.2</version>
       <scope>test</scope>
     </dependency>
     <dependency>
@@ -190,7 +191,7 @@
     <dependency>
       <groupId>com.h2database</groupId>
       <artifactId>h2</artifactId>
-      <version>2.3.232</version>
+      <version>2.6.260</version>
       <scope>test</scope>
     </dependency>
     <dependency>
@@ -202,7 +203,7 @@
     <dependency>
       <groupId>org.apache.shiro</groupId>
       <artifactId>shiro-core</artifactId>
-      <version>2.0.5</version>
+      <version>3.0.2</version>
       <scope>test</scope>
     </dependency>
     <dependency>
@@ -232,13 +233,13 @@
     <dependency>
       <groupId>io.opentelemetry</groupId>
       <artifactId>opentelemetry-api</artifactId>
-      <version>1.49.0</version>
+      <version>1.69.1</version>
       <scope>test</scope>
     </dependency>
     <dependency>
       <groupId>org.junit.jupiter</groupId>
       <artifactId>junit-jupiter</artifactId>
-      <version>5.12.2</version>
+      <version>6.1.3</version>
       <scope>test</scope>
     </dependency>
   </dependencies>
@@ -263,16 +264,37 @@
     </testResources>
     <plugins>
       <plugin>
+        <artifactId>maven-enforcer-plugin</artifactId>
+        <version>3.8.0</version>
+        <executions>
+          <execution>
+            <goals>
+              <goal>enforce</goal>
+            </goals>
+            <configuration>
+              <rules>
+                <requireJavaVersion>
+                  <version>25</version>
+                </requireJavaVersion>
+                <requireMavenVersion>
+                  <version>3.10</version>
+                </requireMavenVersion>
+              </rules>
+            </configuration>
+          </execution>
+        </executions>
+      </plugin>
+      <plugin>
         <artifactId>maven-resources-plugin</artifactId>
-        <version>3.3.1</version>
+        <version>3.5.0</version>
       </plugin>
       <plugin>
         <artifactId>maven-compiler-plugin</artifactId>
-        <version>3.14.1</version>
+        <version>3.16.0</version>
       </plugin>
       <plugin>
         <artifactId>maven-jar-plugin</artifactId>
-        <version>3.4.2</version>
+        <version>3.5.1</version>
         <configuration>
           <!-- Otherwise a second build would shade the shaded jar. -->
           <forceCreation>true</forceCreation>
@@ -280,7 +302,7 @@
       </plugin>
       <plugin>
         <artifactId>maven-shade-plugin</artifactId>
-        <version>3.6.1</version>
+        <version>3.6.2</version>
         <configuration>
           <createDependencyReducedPom>false</createDependencyReducedPom>
           <relocations>
@@ -326,15 +348,15 @@
       </plugin>
       <plugin>
         <artifactId>maven-install-plugin</artifactId>
-        <version>3.1.4</version>
+        <version>3.2.0</version>
       </plugin>
       <plugin>
         <artifactId>maven-deploy-plugin</artifactId>
-        <version>3.1.4</version>
+        <version>3.2.0</version>
       </plugin>
       <plugin>
         <artifactId>maven-surefire-plugin</artifactId>
-        <version>3.5.4</version>
+        <version>3.7.0</version>
         <configuration>
           <argLine>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC</argLine>
           <workingDirectory>${client.root}</workingDirectory>
@@ -372,7 +394,7 @@
       <plugin>
         <groupId>com.diffplug.spotless</groupId>
         <artifactId>spotless-maven-plugin</artifactId>
-        <version>2.46.1</version>
+        <version>3.12.0</version>
         <configuration>
           <skip>${maven.test.skip}</skip>
           <java>
@@ -380,7 +402,7 @@
               <include>src/**/*.java</include>
             </includes>
             <palantirJavaFormat>
-              <version>2.71.0</version>
+              <version>2.103.0</version>
             </palantirJavaFormat>
           </java>
         </configuration>
@@ -409,6 +431,18 @@
           <plugin>
             <artifactId>maven-pmd-plugin</artifactId>
             <version>3.28.0</version>
+            <dependencies>
+              <dependency>
+                <groupId>net.sourceforge.pmd</groupId>
+                <artifactId>pmd-core</artifactId>
+                <version>${pmd.version}</version>
+              </dependency>
+              <dependency>
+                <groupId>net.sourceforge.pmd</groupId>
+                <artifactId>pmd-java</artifactId>
+                <version>${pmd.version}</version>
+              </dependency>
+            </dependencies>
             <configuration>
               <rulesets>
                 <ruleset>${client.root}/pmd.xml</ruleset>
@@ -419,7 +453,7 @@
                 <root>${client.root}/../../test</root>
                 <root>${client.root}/../../examples</root>
               </testSourceRoots>
-              <targetJdk>${maven.compiler.testRelease}</targetJdk>
+              <targetJdk>25</targetJdk>
               <skipPmdError>false</skipPmdError>
               <printFailingErrors>true</printFailingErrors>
               <linkXRef>false</linkXRef>
@@ -517,13 +551,13 @@
       <properties>
         <changelist>-javax</changelist>
         <source.root>${client.root}/target/javax/src</source.root>
-        <tomcat.version>9.0.111</tomcat.version>
+        <tomcat.version>9.0.125</tomcat.version>
         <tomcat11.phase>none</tomcat11.phase>
-        <spring.version>5.3.31</spring.version>
+        <spring.version>5.3.39</spring.version>
         <spring-boot.version>2.7.18</spring-boot.version>
-        <spring-security.version>5.7.11</spring-security.version>
+        <spring-security.version>5.8.16</spring-security.version>
         <spring-session.version>2.7.4</spring-session.version>
-        <authorization-server.version>0.3.1</authorization-server.version>
+        <authorization-server.version>0.4.5</authorization-server.version>
         <spring-data.version>2.7.18</spring-data.version>
         <spotless.check.skip>true</spotless.check.skip>
         <pmd.skip>true</pmd.skip>
@@ -533,7 +567,7 @@
         <plugins>
           <plugin>
             <artifactId>maven-antrun-plugin</artifactId>
-            <version>3.1.0</version>
+            <version>3.2.0</version>
             <inherited>false</inherited>
             <executions>
               <execution>

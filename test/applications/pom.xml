@@ -5,7 +5,7 @@
   <parent>
     <groupId>org.springframework.boot</groupId>
     <artifactId>spring-boot-dependencies</artifactId>
-    <version>3.5.7</version>
+    <version>3.5.16</version>
     <relativePath/>
   </parent>
   <groupId>klatch</groupId>
@@ -33,7 +33,7 @@
       <plugin>
         <artifactId>maven-dependency-plugin</artifactId>
         <configuration>
-          <artifact>org.apache.tomcat:tomcat:11.0.13:tar.gz</artifact>
+          <artifact>org.apache.tomcat:tomcat:11.0.29:tar.gz</artifact>
         </configuration>
       </plugin>
     </plugins>

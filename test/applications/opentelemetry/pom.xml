@@ -8,7 +8,7 @@
   <packaging>pom</packaging>
 
   <properties>
-    <boot.version>3.5.7</boot.version>
+    <boot.version>3.5.16</boot.version>
   </properties>
 
   <dependencyManagement>
@@ -27,7 +27,7 @@
     <plugins>
       <plugin>
         <artifactId>maven-dependency-plugin</artifactId>
-        <version>3.8.1</version>
+        <version>3.11.0</version>
       </plugin>
     </plugins>
   </build>
@@ -72,7 +72,7 @@
     <profile>
       <id>micrometer4</id>
       <properties>
-        <boot.version>4.0.0</boot.version>
+        <boot.version>4.2.1</boot.version>
       </properties>
       <dependencies>
         <dependency>

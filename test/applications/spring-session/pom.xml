@@ -34,7 +34,7 @@
     <plugins>
       <plugin>
         <artifactId>maven-dependency-plugin</artifactId>
-        <version>3.8.1</version>
+        <version>3.11.0</version>
       </plugin>
     </plugins>
   </build>
@@ -43,8 +43,8 @@
     <profile>
       <id>boot3</id>
       <properties>
-        <boot.version>3.5.7</boot.version>
-        <gateway.version>4.3.0</gateway.version>
+        <boot.version>3.5.16</boot.version>
+        <gateway.version>4.3.5</gateway.version>
       </properties>
       <dependencies>
         <dependency>
@@ -60,8 +60,8 @@
     <profile>
       <id>boot4</id>
       <properties>
-        <boot.version>4.0.0</boot.version>
-        <gateway.version>5.0.0</gateway.version>
+        <boot.version>4.2.1</boot.version>
+        <gateway.version>5.1.1</gateway.version>
       </properties>
       <dependencies>
         <dependency>

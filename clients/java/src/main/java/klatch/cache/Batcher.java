@@ -163,7 +163,7 @@ final class Batcher<R> {
             fail(kind.isRead() ? new TimeoutException() : Calls.refusal(threads));
         }
 
-        @SuppressWarnings("PMD.AvoidCatchingThrowable") // the callers get it, and would otherwise wait forever
+        @SuppressWarnings("PMD.AvoidCatchingGenericException") // the callers would otherwise wait forever
         void run() {
             if (!close() || done.isDone()) {
                 giveUp();

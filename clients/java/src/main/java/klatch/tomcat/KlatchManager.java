@@ -368,10 +368,12 @@ public final class KlatchManager extends ManagerBase {
      * as a result, {@link Exchange#load} corrects that later.
      */
     private static boolean isChoosingContext() {
-        return StackWalker.getInstance().walk(frames -> frames.map(StackWalker.StackFrame::getClassName)
-                .filter(name -> !name.equals(KlatchManager.class.getName()) && !name.equals(Request.class.getName()))
-                .limit(1)
-                .anyMatch(CoyoteAdapter.class.getName()::equals));
+        return StackWalker.getInstance()
+                .walk(frames -> frames.map(StackWalker.StackFrame::getClassName)
+                        .filter(name ->
+                                !name.equals(KlatchManager.class.getName()) && !name.equals(Request.class.getName()))
+                        .limit(1)
+                        .anyMatch(CoyoteAdapter.class.getName()::equals));
     }
 
     /**

@@ -77,8 +77,7 @@ class BatcherTest extends SharedCacheFixture {
         assertFalse(atOnce(a, 30, i -> a.cache.set(new Request(), "k" + i, a.encode(i + large)))
                 .contains(false));
         List<Lookup> found = atOnce(b, 30, i -> b.cache.peek(new Request(), "k" + i, Runnable::run));
-        IntStream.range(0, 30)
-                .forEach(i -> assertTrue((i + large).equals(found.get(i).value()), "k" + i));
+        IntStream.range(0, 30).forEach(i -> assertEquals(i + large, found.get(i).value(), "k" + i));
     }
 
     @Test

@@ -601,12 +601,11 @@ class SharedCacheTest extends SharedCacheFixture {
         a.get("k", "old");
         b.get("k", "old");
         a.beforeCall = failing("invalidate|put");
-        CompletableFuture<?> write =
-                switch (call) {
-                    case "set" -> a.cache.set(new Request(), "k", a.encode("new"));
-                    case "delete" -> a.cache.delete(new Request(), List.of("k"));
-                    default -> a.cache.invalidateAll(new Request());
-                };
+        CompletableFuture<?> write = switch (call) {
+            case "set" -> a.cache.set(new Request(), "k", a.encode("new"));
+            case "delete" -> a.cache.delete(new Request(), List.of("k"));
+            default -> a.cache.invalidateAll(new Request());
+        };
         assertThrows(KlatchException.class, () -> Blocking.join(write));
         assertEquals("new", a.get("k", "new"));
         a.beforeCall = name -> {};

@@ -2,6 +2,7 @@ package klatch.cache;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertNotNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
@@ -77,10 +78,12 @@ class SpringCacheStartTest extends SpringCacheFixture {
     }
 
     private static String failureOf(Class<?> configuration, String... properties) {
-        var error = assertThrows(RuntimeException.class, () -> builder(configuration, properties)
-                .properties(NO_WEB)
-                .run()
-                .close());
+        var error = assertThrows(
+                RuntimeException.class,
+                () -> builder(configuration, properties)
+                        .properties(NO_WEB)
+                        .run()
+                        .close());
         return NestedExceptionUtils.getMostSpecificCause(error).getMessage();
     }
 
@@ -203,7 +206,9 @@ class SpringCacheStartTest extends SpringCacheFixture {
     void cachesOfAnotherManagerAreListed() {
         try (var server = start(SeveralManagers.class, NO_WEB)) {
             assertContains(lines, "stay in the application's own managers: {ConcurrentMapCacheManager=[templates]}");
-            assertTrue(server.getBean(CacheManager.class).getCache("prices").getNativeCache() instanceof SharedCache);
+            assertInstanceOf(
+                    SharedCache.class,
+                    server.getBean(CacheManager.class).getCache("prices").getNativeCache());
         }
     }
 

@@ -486,10 +486,11 @@ class SpringCacheTest extends SpringCacheFixture {
 
     @Test
     void transactionRepeatsMoreEvictionsThanFitIntoOneCall() {
-        transaction().executeWithoutResult(status -> IntStream.range(0, 250).forEach(i -> {
-            a.evict(key + i);
-            elsewhere(() -> b.get(key + i, () -> "old"));
-        }));
+        transaction()
+                .executeWithoutResult(status -> IntStream.range(0, 250).forEach(i -> {
+                    a.evict(key + i);
+                    elsewhere(() -> b.get(key + i, () -> "old"));
+                }));
         IntStream.range(0, 250).forEach(i -> assertNull(cache(second).get(key + i)));
     }
 
@@ -926,8 +927,9 @@ class SpringCacheTest extends SpringCacheFixture {
         "spring.application.name=, needs spring.application.name"
     })
     void propertyWithoutEffectStopsTheStart(String property, String reason) {
-        var e = assertThrows(RuntimeException.class, () -> start(Shop.class, NO_WEB, property)
-                .close());
+        var e = assertThrows(
+                RuntimeException.class,
+                () -> start(Shop.class, NO_WEB, property).close());
         String got = NestedExceptionUtils.getMostSpecificCause(e).getMessage();
         assertTrue(got.contains(reason), got);
     }

@@ -99,10 +99,11 @@ class SpringSessionCachesTest extends SpringCacheFixture {
 
         @RequestMapping(path = "/page", produces = "text/plain")
         Mono<String> page(ServerWebExchange exchange) {
-            return exchange.getSession().flatMap(session -> Flux.range(0, 10)
-                    .flatMap(prices::later)
-                    .collect(Collectors.summingInt(price -> price))
-                    .map(sum -> session.getAttribute("user") + " " + sum));
+            return exchange.getSession()
+                    .flatMap(session -> Flux.range(0, 10)
+                            .flatMap(prices::later)
+                            .collect(Collectors.summingInt(price -> price))
+                            .map(sum -> session.getAttribute("user") + " " + sum));
         }
 
         @GetMapping(path = "/lock", produces = "text/plain")

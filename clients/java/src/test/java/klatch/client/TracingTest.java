@@ -9,6 +9,7 @@ import io.opentelemetry.api.trace.Span;
 import io.opentelemetry.api.trace.SpanContext;
 import io.opentelemetry.api.trace.TraceFlags;
 import io.opentelemetry.api.trace.TraceState;
+import io.opentelemetry.common.ComponentLoader;
 import io.opentelemetry.context.Context;
 import io.opentelemetry.context.ContextStorage;
 import io.opentelemetry.context.Scope;
@@ -151,7 +152,7 @@ public class TracingTest extends FakeCluster {
 
     @Test
     void usesTheApplicationsOwnCopyOfOpenTelemetryAndLeavesItsSetupToTheApplication() throws Exception {
-        URL[] libraries = Stream.of(Span.class, Context.class, Application.class)
+        URL[] libraries = Stream.of(Span.class, Context.class, ComponentLoader.class, Application.class)
                 .map(type -> type.getProtectionDomain().getCodeSource().getLocation())
                 .toArray(URL[]::new);
         try (var loader = new URLClassLoader(libraries, ClassLoader.getPlatformClassLoader())) {

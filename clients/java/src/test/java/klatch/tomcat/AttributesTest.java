@@ -208,13 +208,12 @@ class AttributesTest extends ClusterFixture {
     @ParameterizedTest
     @ValueSource(strings = {"colors.dark", "nested", "refusing", "bottomless"})
     void valueThatCannotBeStoredFailsUnlessTheAdvisedFilterExcludesIt(String name) throws Exception {
-        Object value =
-                switch (name) {
-                    case "nested" -> new ArrayList<>(List.of(new Object()));
-                    case "refusing" -> new Refusing();
-                    case "bottomless" -> nested(200_000);
-                    default -> new Object();
-                };
+        Object value = switch (name) {
+            case "nested" -> new ArrayList<>(List.of(new Object()));
+            case "refusing" -> new Refusing();
+            case "bottomless" -> nested(200_000);
+            default -> new Object();
+        };
         browser.set(a, name, "stored");
         var page = browser.visit(a, (request, response) -> {
             request.getSession().setAttribute("user", "admitted");

@@ -252,8 +252,10 @@ class LifecycleTest extends ClusterFixture {
     @Test
     void boundValueAloneSubscribes() throws Exception {
         String url = a.url + "/other/";
-        String id = browser.send("GET", url, (request, response) -> response.getWriter()
-                        .print(Server.hash(request.getSession())))
+        String id = browser.send(
+                        "GET",
+                        url,
+                        (request, response) -> response.getWriter().print(Server.hash(request.getSession())))
                 .body();
         assertFalse(api("GET", "/v1/sessions/" + id).contains("listener"));
         browser.send("GET", url, (request, response) -> request.getSession().setAttribute("bound", new Bound()));

@@ -121,8 +121,9 @@ class RequestsTest extends ClusterFixture {
         String cookie = browser.cookies.get("JSESSIONID");
         assertTrue(cookie.endsWith(".a"));
         assertEquals(cookie, id);
-        assertEquals(id.replace(".a", ".b"), browser.ask(b, request -> request.getSession()
-                .getId()));
+        assertEquals(
+                id.replace(".a", ".b"),
+                browser.ask(b, request -> request.getSession().getId()));
         assertEquals(cookie.replace(".a", ".b"), browser.cookies.get("JSESSIONID"));
         assertEquals(List.of(), browser.visit(b, NOTHING).setCookies());
     }
@@ -174,8 +175,10 @@ class RequestsTest extends ClusterFixture {
         browser.set(a, "x", "root");
         String rootCookie = browser.cookies.get("JSESSIONID");
         assertEquals("null", browser.send("GET", a.url + "/other/", print).body());
-        browser.send("GET", a.url + "/other/", (request, response) -> request.getSession()
-                .setAttribute("x", "other"));
+        browser.send(
+                "GET",
+                a.url + "/other/",
+                (request, response) -> request.getSession().setAttribute("x", "other"));
         assertNull(browser.ask(a, request -> request.getSession(false)));
         String secret = browser.cookies.get("JSESSIONID").replace(".a", "");
         assertTrue(

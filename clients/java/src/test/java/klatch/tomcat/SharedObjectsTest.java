@@ -229,8 +229,10 @@ class SharedObjectsTest extends ClusterFixture {
         browser.set(a, "list", new ArrayList<>());
         browser.change(a, session -> session.setAttribute("order", new HashMap<>(Map.of("cart", list(session)))));
         for (Server server : List.of(a, b, b, a)) {
-            browser.send("GET", server.url + path, (request, response) -> list(request.getSession())
-                    .add(1));
+            browser.send(
+                    "GET",
+                    server.url + path,
+                    (request, response) -> list(request.getSession()).add(1));
         }
         assertSame(browser.get(b, "list"), ((Map<?, ?>) browser.get(b, "order")).get("cart"));
         browser.set(a, "list", null);

@@ -97,11 +97,13 @@ class TurnsTest extends ClusterFixture {
         @RequestMapping(path = "/{route}", produces = "text/plain")
         Flux<String> page(ServerWebExchange exchange, WebSession session) {
             Map<String, String> query = exchange.getRequest().getQueryParams().toSingleValueMap();
-            return Flux.just("step", "later").filter(query::containsKey).concatMap(name -> Mono.fromCallable(() -> {
-                        STEPS.remove(query.get(name)).run(new ReactiveHandle(exchange, session));
-                        return "ok";
-                    })
-                    .subscribeOn(Schedulers.fromExecutor(task -> new Thread(task).start())));
+            return Flux.just("step", "later")
+                    .filter(query::containsKey)
+                    .concatMap(name -> Mono.fromCallable(() -> {
+                                STEPS.remove(query.get(name)).run(new ReactiveHandle(exchange, session));
+                                return "ok";
+                            })
+                            .subscribeOn(Schedulers.fromExecutor(task -> new Thread(task).start())));
         }
 
         @Bean

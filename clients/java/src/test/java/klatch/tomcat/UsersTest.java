@@ -94,8 +94,11 @@ public class UsersTest extends ClusterFixture {
     void shirosUsersCanBeRevoked(boolean configured) throws Exception {
         String url = a.url + (configured ? "/" : "/other/");
         String name = configured ? "user" : DefaultSubjectContext.PRINCIPALS_SESSION_KEY;
-        var page = browser.send("GET", url, (request, response) -> request.getSession()
-                .setAttribute(name, new SimplePrincipalCollection("jo", "realm")));
+        var page = browser.send(
+                "GET",
+                url,
+                (request, response) ->
+                        request.getSession().setAttribute(name, new SimplePrincipalCollection("jo", "realm")));
         assertEquals(200, page.status());
         api("DELETE", "/v1/users/jo/sessions");
         page = browser.send(
