@@ -36,7 +36,7 @@ class FaultTests(TestCase):
         self.assert_sets_after_a_miss_replace(lambda: self.signal_nodes(signal.SIGSTOP, first=2))
 
     def assert_reads_go_on(self):
-        """No read fails. Only those that discover the outage wait for it."""
+        """No read fails. Only those that discover the outage wait for it, and at most one for long."""
         reads = [
             lambda key: self.assertEqual(self.a("load", key, "loaded"), "loaded"),
             lambda key: self.assertEqual(self.a("call", "get_or_set", key, 0), 0),
@@ -55,6 +55,7 @@ class FaultTests(TestCase):
         times.sort(reverse=True)
         print(f"\n{self._testMethodName}: the slowest of 70 reads took", *(f"{seconds:.2f}" for seconds in times[:6]))
         self.assertLess(times[1], PROMPT)
+        return times[0]
 
     def signal_nodes(self, number, first=0):
         for node in self.site.nodes[first:]:
@@ -73,9 +74,24 @@ class FaultTests(TestCase):
     def test_all_nodes_are_frozen(self):
         self.start(ATOMIC_REQUESTS="yes")
         self.signal_nodes(signal.SIGSTOP)
-        self.assert_reads_go_on()
+        self.assertLess(self.assert_reads_go_on(), PROMPT)
         self.signal_nodes(signal.SIGCONT)
         self.assert_recovers()
+
+    def test_first_set_after_a_miss_does_not_wait_for_frozen_nodes(self):
+        self.start()
+        self.b("load", "key", "old")
+        new = self.site.serve({"default": KLATCH})
+        new("call", "make_key", "key")  # it has started, but has made no call
+        self.signal_nodes(signal.SIGSTOP)
+        for server in (self.a, new):
+            began = time.monotonic()
+            server("miss_and_set", "key", "key", "new")
+            took = time.monotonic() - began
+            print(f"\n{self._testMethodName}: the request took {took:.2f}")
+            self.assertLess(took, PROMPT)
+        self.signal_nodes(signal.SIGCONT)
+        until(lambda: self.b("call", "get", "key") != "old")
 
     def test_store_has_lost_its_quorum(self):
         self.start("cluster")

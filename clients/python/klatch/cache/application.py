@@ -22,6 +22,7 @@ class Application:
     def __init__(self, name: str, client: Client) -> None:
         self._name = name
         self._client = client
+        self.rule_out_hang = client.rule_out_hang
         # It guards the state of all the application's caches.
         self.lock = threading.RLock()
         self.checks = Checks(self.send, self.lock)

@@ -31,6 +31,8 @@ def send(table: Table, request: Request, write: Write) -> list[Fields]:
     carried = None
     try:
         if not write.quiet or not application.is_failing:
+            if write.quiet:
+                application.rule_out_hang()  # the miss may have been a timeout
             calls = application.owners.put(Group.of(table.name, write.since, op=write.op), items, write.quiet)
             for keys, batch in sorted(calls, key=lambda call: bool(call[1].error)):
                 written = result_of(batch)

@@ -85,6 +85,7 @@ class Address:
         self.state = "unknown"
         self.cause = "no result yet"  # why the state is not "ready"
         self.suspect = False
+        self.responded_at = -math.inf  # when the latest response arrived, whatever its status
         self._verified = False
         # When this address was added. It is set to infinity once the address responds or refuses a connection.
         self._silent_since = time.monotonic()
@@ -208,6 +209,7 @@ class Address:
                 self._silent_since = math.inf
             raise
         self._silent_since = math.inf
+        self.responded_at = time.monotonic()
         return response
 
     def _is_healthy(self, response: Response) -> bool:

@@ -16,9 +16,11 @@ from .waiting import current_lag, current_waiter
 
 ATTEMPT_TIMEOUT = 3.0
 OPTIONAL_TIMEOUT = 5.0  # limits an optional call, but leaves it time for a second node after a hung one
+# Seconds after which a call that holds up a page asks whether any node responds, and for which it then waits for one.
+SILENCE_TIMEOUT = 0.5
 FIRST_BACKOFF = 0.05
 MAX_BACKOFF = 1.0
-SURVEY_INTERVAL = 0.01  # seconds between two looks at whether the first probes have finished
+SURVEY_INTERVAL = 0.01  # seconds between two looks at whether probes have finished
 
 to_json = json.JSONEncoder(separators=(",", ":"), allow_nan=False).encode
 
@@ -47,6 +49,15 @@ class Operation(NamedTuple):
     @property
     def revokes(self) -> bool:
         return self.route.startswith(_REVOKING_ROUTES) or (self.logout and "logoutOthers" in (self.body or ()))
+
+    @property
+    def holds_up_page(self) -> bool:
+        """Whether this is a fill, or a set after a miss: a part of a read that may have to wait for a hung owner.
+
+        If such a set gave up while one node hangs, other servers would still read the old value after its return. But
+        if no node responds, waiting gains nothing.
+        """
+        return self.optional and self.limit == math.inf and self.route != _CHECK_ROUTE
 
     def encode(self, wait: float) -> Request:
         """Return the request of an attempt that may wait that many seconds for the session's lock."""
@@ -80,6 +91,7 @@ class Call:
         self._deadline = _now() + min(timeout, OPTIONAL_TIMEOUT if operation.optional else timeout, operation.limit)
         self._backoff = FIRST_BACKOFF
         self._tried: set[Address] = set()
+        self._responsive: set[Address] = set()  # the result of responsive_addresses, once the call has needed it
         self._cause = ""  # why the last attempt has failed; empty if it has only found the session locked
         # The error "store-partial", if an attempt has got it. It means that the node cannot reach the server of the
         # store that has this session.
@@ -113,6 +125,8 @@ class Call:
         if mismatch := self._cluster.mismatch:
             raise KlatchError("different-clusters", mismatch, 503)
         candidates = self._cluster.candidates(self._operation.key)
+        if self._responsive:
+            candidates.sort(key=lambda other: other not in self._responsive)
         address = next((other for other in candidates if other not in self._tried), None)
         if self._partial and not address:
             raise self._partial
@@ -147,9 +161,16 @@ class Call:
         timeout = ATTEMPT_TIMEOUT + wait + self._operation.slack
         # A get with a limit may time out because of its key's owner, so that must not send sessions to other nodes.
         may_be_slow = self._operation.limit < math.inf and self._operation.route != _CHECK_ROUTE
+        is_brief = self._operation.holds_up_page and not self._responsive
+        limit = min(left, SILENCE_TIMEOUT) if is_brief else left
         try:
-            response = address.send(self._operation.encode(wait), timeout, left, waiting, may_be_slow)
+            response = address.send(self._operation.encode(wait), timeout, limit, waiting, may_be_slow or is_brief)
         except OSError as error:
+            if is_brief and isinstance(error, TimeoutError):
+                self._responsive = responsive_addresses(self._cluster)
+                self._deadline += _now() - began
+                self._tried.remove(address)
+                return None
             if self._partial:
                 raise self._partial from None
             if waiting and _now() >= self._deadline:  # the node was still waiting for the lock
@@ -203,6 +224,18 @@ class Call:
         pause = min(self._backoff * _random.uniform(0.5, 1), self._deadline - _now())
         self._backoff = min(2 * self._backoff, MAX_BACKOFF)
         _sleep(max(0, pause))
+
+
+def responsive_addresses(cluster: Cluster) -> set[Address]:
+    """Probe all addresses, and return the first that respond. Raise KlatchError if none does within SILENCE_TIMEOUT."""
+    began = time.monotonic()
+    deadline = _now() + SILENCE_TIMEOUT
+    cluster.probe_all()
+    while not (responsive := {address for address in cluster.addresses if address.responded_at >= began}):
+        if _now() >= deadline:
+            raise KlatchError("unavailable", "no node responds", 503)
+        _sleep(SURVEY_INTERVAL)
+    return responsive
 
 
 def _now() -> float:

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from .advisory import AdvisoryCalls
-from .call import Call, Operation
+from .call import Call, Operation, responsive_addresses
 from .cluster import Cluster, Settings, logger
 from .connection import Response
 from .errors import KlatchError
@@ -32,6 +32,7 @@ class Client:
     """A thread-safe client. It has no threads or connections until it is used."""
 
     checker: Checker | None = None  # of the caches whose checks the sessions' calls carry
+    _has_timed_out = False  # whether the latest call has ended that way
 
     def __init__(self, settings: Settings) -> None:
         self.cluster = Cluster(settings)
@@ -64,6 +65,11 @@ class Client:
             except KlatchError as error:
                 return error.code != "store-partial"
         return True
+
+    def rule_out_hang(self) -> None:
+        """Raise KlatchError if the latest call has timed out, and no node responds to a probe either."""
+        if self._has_timed_out:
+            responsive_addresses(self.cluster)
 
     def call(
         self,
@@ -113,6 +119,7 @@ class Client:
             with self._lock:
                 self._counters["calls"] += 1
                 self._counters["retries"] += call.retries
+                self._has_timed_out = call.timed_out
         self.cluster.call_succeeded()
         self._record_success(write)
         if errand:

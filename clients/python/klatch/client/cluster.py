@@ -167,10 +167,15 @@ class Cluster:
             self._update_addresses()
             for target in self._configured + self._learned:
                 self._start_lookup(target)
-            for address in self.addresses:
-                self._start(address, self._probe)
+        self.probe_all()
         for address in self.addresses:
             address.pool.close_idle(expired_only=True)
+
+    def probe_all(self) -> None:
+        """Start a probe of each address that has none in flight."""
+        with self._lock:
+            for address in self.addresses:
+                self._start(address, self._probe)
 
     def drop_connections(self) -> None:
         """Close all connections that calls use. The calls in flight retry on new ones."""

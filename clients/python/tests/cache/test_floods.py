@@ -7,20 +7,21 @@ import os
 import sys
 import threading
 from collections import Counter
-from unittest import IsolatedAsyncioTestCase, mock
+from unittest import IsolatedAsyncioTestCase, TestCase, mock
 
 from django.db import transaction
 from django.test import SimpleTestCase
 
 from klatch.cache import Caches, KlatchError, checks, lane
 from klatch.cache.requests import Request
-from klatch.client import call
+from klatch.client import Client, call
+from klatch.client.cluster import Settings
 from klatch.client.greenlets import run_cancelable
 from klatch.client.handover import current_reader
 from klatch.client.waiting import current_waiter
 from klatch.django import SessionStore
 
-from ..fake_nodes import FakeNode, hang, respond
+from ..fake_nodes import FakeNode, hang, ok, respond
 from ..test_gevent import run
 from .processes import SlowLoad, give, holding, never, spawn, until
 from .test_backend import Processes, request
@@ -280,3 +281,53 @@ class HangTests(Base):
         function, *args = later.call_args.args
         function(*args)
         self.assertTrue(self.checks.failing)
+
+
+class SilenceTests(TestCase):
+    """Only SILENCE_TIMEOUT can end these attempts. For the key of these calls, the nodes sort as d, b, a."""
+
+    def setUp(self):
+        self.enterContext(mock.patch.multiple(call, ATTEMPT_TIMEOUT=600, OPTIONAL_TIMEOUT=600))
+        self.nodes = [self.enterContext(FakeNode(name, [ok], None)) for name in "dba"]
+        for node in self.nodes:
+            self.addCleanup(node.shutdown)
+        self.client = Client(Settings([str(node) for node in self.nodes], "", None, 600, False))
+        self.addCleanup(self.client.cluster.close)
+        self.client.start()
+        self.client.cluster.settle(30)
+
+    def freeze(self, *nodes):
+        for node in nodes:
+            node.script = [hang]
+            node.probe = hang
+
+    def put(self, **options):
+        route = "POST /v1/application-caches/put"
+        return spawn(lambda: self.client.call(route, "secret", {}, {}, write=False, **options))
+
+    def test_set_after_a_miss_gives_up_if_no_node_responds_and_any_other_write_waits(self):
+        self.freeze(*self.nodes)
+        other = self.put()
+        self.assertRaisesRegex(KlatchError, "no node responds", self.put(optional=True).result, 30)
+        self.assertFalse(other.done())
+
+    def test_set_after_a_miss_waits_for_a_hung_owner_while_a_node_responds(self):
+        first, *others = self.nodes
+        self.freeze(*others)
+        first.script = [hang, lambda request: threading.Timer(3 * call.SILENCE_TIMEOUT, ok, [request]).start()]
+        self.assertEqual(self.put(optional=True).result(30).status, 200)
+        self.assertEqual([len(node.calls) for node in self.nodes], [2, 0, 0])
+        self.assertFalse(self.client.cluster.addresses[0].suspect)
+
+    def test_set_after_a_miss_goes_on_at_the_node_that_responds(self):
+        self.freeze(*self.nodes[:2])
+        self.assertEqual(self.put(optional=True).result(30).status, 200)
+        self.assertEqual([len(node.calls) for node in self.nodes], [1, 0, 1])
+
+    def test_hang_is_ruled_out_by_any_node_after_a_timeout(self):
+        self.freeze(*self.nodes[:2])
+        self.assertRaises(KlatchError, self.put(optional=True, limit=0.05).result, 30)
+        self.client.rule_out_hang()
+        self.freeze(self.nodes[2])
+        self.client.cluster.settle(0.1)
+        self.assertRaisesRegex(KlatchError, "no node responds", self.client.rule_out_hang)
