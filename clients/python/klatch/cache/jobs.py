@@ -9,6 +9,7 @@ from typing import Any, overload
 
 from ..client.call import OPTIONAL_TIMEOUT
 from ..client.handover import current_reader
+from .lane import unfinished
 from .requests import Request
 from .waiting import wait_for_all
 
@@ -26,6 +27,8 @@ class Job:
             raise RuntimeError("this job is already running; call job() for each with statement")
         self._request = Request.within(current_reader.get(), is_call=False)
         self._request.__enter__()
+        self._fills: set[Future[None]] = set()
+        self._token = unfinished.set(self._fills)
 
     def __exit__(self, *_: object) -> None:
         wait_for_all(self._end(), OPTIONAL_TIMEOUT)
@@ -37,16 +40,17 @@ class Job:
         if fills := self._end():
             await asyncio.wait(map(asyncio.wrap_future, fills), timeout=OPTIONAL_TIMEOUT)
 
-    def _end(self) -> list[Future[None]]:
-        """End the request, and return the fills to wait for. A forked worker may exit without running atexit."""
+    def _end(self) -> set[Future[None]]:
+        """End the request, and return its fills to wait for. A forked worker may exit without running atexit."""
         request = self._request
         assert request
         self._request = None
+        unfinished.reset(self._token)
         request.__exit__()
         if outer := current_reader.get():  # which must see the effects of the job's writes and locks
             outer.expire_checks()
             outer.has_locked |= request.has_locked
-        return [fill for application in request.applications() for fill in application.owners.unfinished()]
+        return self._fills.copy()
 
 
 @overload

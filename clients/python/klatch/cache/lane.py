@@ -20,6 +20,9 @@ MAX_SENDERS = 3
 
 MAX_BYTES = 960 << 10  # of the values and tags of one call
 
+# In a job, the ends of the calls that it has left to background threads, and that are still in flight or queued.
+unfinished: contextvars.ContextVar[set[Future[None]] | None] = contextvars.ContextVar("klatch_unfinished", default=None)
+
 
 class Refused(KlatchError):
     """A call has failed only because of its own keys, so the calls that wait go on."""
@@ -155,10 +158,15 @@ class Lane[G: Hashable, T, R]:
 
     def _leave(self, queued: list[tuple[Batch[G, T, R], Queued[G, T, R]]]) -> None:
         """Record that nobody waits for some calls, so that no later call for their keys overtakes them."""
+        of_job = unfinished.get()
         with self._lock:
             for part, batch in queued:
-                if self._unattended is not None and not batch.done.done():
-                    self._unattended.update(dict.fromkeys(part.items, batch.done))
+                if self._unattended is None or batch.done.done():
+                    continue
+                self._unattended.update(dict.fromkeys(part.items, batch.done))
+                if of_job is not None and batch.done not in of_job:
+                    of_job.add(batch.done)
+                    batch.done.add_done_callback(of_job.discard)
         self._start_senders()
 
     def _start_senders(self) -> None:

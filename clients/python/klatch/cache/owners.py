@@ -129,13 +129,10 @@ class Owners:
         self._await_unattended(items, math.inf)
         return self._puts[quiet].run(group, items)
 
-    def unfinished(self) -> set[Future[None]]:
-        """Return the ends of the calls in the background."""
-        return set(self._unattended.copy().values()) if os.getpid() == self._pid else set()
-
     def settle(self, timeout: float = OPTIONAL_TIMEOUT) -> None:
         """Wait for the calls that are in the background now, for at most timeout seconds."""
-        wait_for_all(self.unfinished(), timeout)
+        if os.getpid() == self._pid:
+            wait_for_all(set(self._unattended.copy().values()), timeout)
 
     def _await_unattended(self, keys: Iterable[str], timeout: float) -> bool:
         if not self._unattended:

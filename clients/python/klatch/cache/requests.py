@@ -61,10 +61,6 @@ class Request(Reader):
             request.has_locked = outer.has_locked
         return request
 
-    def applications(self) -> list[Application]:
-        """Return those whose caches the request has read."""
-        return list(self._checks)
-
     def checks(self, application: Application) -> list[Check]:
         """Return the checks that the request has used so far, the oldest first.
 

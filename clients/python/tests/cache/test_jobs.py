@@ -6,7 +6,7 @@ from unittest import IsolatedAsyncioTestCase, mock
 
 from django.test import SimpleTestCase
 
-from klatch.cache import caller, job, requests
+from klatch.cache import caller, job, jobs, requests
 from klatch.cache.requests import Request
 
 from .processes import give, holding, never, spawn
@@ -82,6 +82,16 @@ class JobTests(Base, IsolatedAsyncioTestCase):
             await asyncio.sleep(0.05)
             self.assertFalse(task.done())
         self.assertEqual(await task, ["value", "value"])
+
+    def test_job_does_not_wait_for_the_fills_of_other_requests(self):
+        a, _ = self.two()
+        self.enterContext(mock.patch.object(jobs, "OPTIONAL_TIMEOUT", 600))
+        with holding(a, "fill") as held:
+            with Request():
+                a.cache.get("other", give("value"))
+            held.begun.wait()
+            self.assertEqual(spawn(job(a.cache.get), "own", give("value")).result(10), "value")
+            self.assertEqual(a.calls["fill"], 2)
 
     def test_wrong_use_gets_a_specific_error(self):
         self.assertRaisesRegex(TypeError, "takes a function", job, "name")
