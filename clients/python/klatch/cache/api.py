@@ -242,7 +242,8 @@ class Cache:
         try:
             carried = await application.invalidations.invalidate_in_turn(scopes, self._scopes.all)
         finally:
-            Request.of_caller().check_again(application.checks, carried)
+            if request := Request.running():
+                request.check_again(application.checks, carried)
 
     def _read_many(self, names: Mapping[Key, Name], load: Callable[[Any], Any]) -> dict[Name, Any]:
         key_of = {name: key for key, name in names.items()}

@@ -10,6 +10,7 @@ from ..client.errors import KlatchError
 from ..client.handover import Carried
 from .checks import Checks, Send
 from .lane import Batch, Lane, result_of
+from .pacing import Pacer
 from .waiting import run_in_background, sleep
 
 MAX_SCOPES = 1_024  # in one call
@@ -26,6 +27,7 @@ class Invalidations:
         self._lock = lock
         self._checks = checks
         self._lane = Lane(self._invalidate, MAX_SCOPES)
+        self._pacer = Pacer(self._lane, MAX_SCOPES)
         # For each scope, a list with the scope of its cache. Each failure has a new list.
         self._failed: dict[str, list[str]] = {}
         self._retrying = False
@@ -53,10 +55,11 @@ class Invalidations:
     async def invalidate_in_turn(self, scopes: Sequence[str], whole_cache: str) -> Carried | None:
         """Like invalidate, on an event loop. A flood of these takes less time and memory than a greenlet for each."""
         try:
-            batches = self._lane.run_later(None, dict.fromkeys(scopes, whole_cache))
-            for batch in batches:
+            cohort = self._pacer.join(dict.fromkeys(scopes, whole_cache))
+            await cohort.admitted.wait()
+            for batch in cohort.batches:
                 await batch.wait()
-            return self._check_of(batches)
+            return self._check_of(cohort.batches)
         except BaseException:
             self._fail(scopes, whole_cache)
             raise

@@ -34,11 +34,14 @@ class Request(Reader):
         self._began = 0  # the tick of the first read that has needed a call of "check"
 
     @staticmethod
-    def of_caller() -> Request:
+    def running() -> Request | None:
+        """Return the web request or the job that the caller is part of, unless that has ended."""
         request = current.get()
-        if isinstance(request, Request) and not request.ended:
-            return request
-        return Request.within(request, is_call=True)
+        return request if isinstance(request, Request) and not request.ended else None
+
+    @staticmethod
+    def of_caller() -> Request:
+        return Request.running() or Request.within(current.get(), is_call=True)
 
     @staticmethod
     def within(outer: Reader | None, is_call: bool) -> Request:

@@ -13,6 +13,7 @@ from django.db import transaction
 from django.test import SimpleTestCase
 
 from klatch.cache import Caches, KlatchError, checks, lane
+from klatch.cache.invalidations import MAX_SCOPES
 from klatch.cache.requests import Request
 from klatch.client import Client, call
 from klatch.client.cluster import Settings
@@ -143,6 +144,27 @@ class FloodTests(Base, IsolatedAsyncioTestCase):
         self.assertLessEqual(most["invalidate"], MAX_IN_FLIGHT)
         self.assertLessEqual(self.a.calls["invalidate"], MAX_IN_FLIGHT + count / 1000 + 1)
         self.assertEqual(set(self.b.cache.get_many(sample, each("new")).values()), {"new"})
+
+    async def test_flood_of_invalidations_is_spread_over_the_loops_iterations(self):
+        self.enterContext(mock.patch.object(lane, "MAX_DIRECT", 0))
+        calls = self.a.cache._table().application.invalidations._lane
+        queue = self.enterContext(mock.patch.object(calls, "run_later", wraps=calls.run_later))
+        flood = asyncio.gather(*(self.a.cache.ainvalidate(key) for key in range(5 * MAX_SCOPES)))
+        queued = [0]
+        while not flood.done():
+            await asyncio.sleep(0)
+            queued.append(queue.call_count)
+        self.assertEqual(queued[-1], 5)
+        self.assertEqual(max(after - before for before, after in itertools.pairwise(queued)), 1)
+
+    async def test_invalidation_is_retried_if_it_is_canceled_before_its_iteration(self):
+        self.enterContext(mock.patch.object(lane, "MAX_DIRECT", 0))
+        self.b.cache.get(8, give("old"))
+        task = asyncio.create_task(self.a.cache.ainvalidate(8))
+        await asyncio.sleep(0)
+        task.cancel()
+        await asyncio.wait([task])
+        until(lambda: self.b.cache.get(8, give("new")) == "new")
 
     async def test_waiting_invalidation_is_retried_after_its_failure_or_cancellation(self):
         self.enterContext(mock.patch.object(lane, "MAX_DIRECT", 0))
