@@ -4,7 +4,7 @@ import dataclasses
 import math
 import threading
 import time
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Callable
 from concurrent.futures import Future
 from typing import Any
@@ -64,7 +64,7 @@ class Checks:
 
     def __init__(self, send: Send, lock: threading.RLock) -> None:
         self.purges: Purges | None = None  # None before the first response
-        self.hits: Counter[str] = Counter()  # since the last report, by the name of the cache
+        self.hits: defaultdict[str, int] = defaultdict(int)  # since the last report, by the name of the cache
         self.failing = False  # whether the last check has failed, so that reads do not wait for the next
         # Whether it has failed for another reason than READ_TIMEOUT. If only one node hangs, writes still succeed.
         self.is_down = False

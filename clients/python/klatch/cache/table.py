@@ -1,10 +1,11 @@
 """The entries of one cache in one process, and reads without a load function."""
 
+import dataclasses
 import pickle
 import sys
 import time
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import Any
 
 from cachetools import LRUCache
 
@@ -22,7 +23,8 @@ ENTRY_BYTES = 500  # the approximate memory of an entry, without its key, value 
 SCOPE_BYTES = 80
 
 
-class Found(NamedTuple):
+@dataclasses.dataclass(slots=True)
+class Found:
     value: Any  # the caller's own object
     entry: Entry
 
@@ -62,8 +64,11 @@ class Table:
 
         Take no lease, and wait for no load.
         """
-        found: dict[Name, Found] = {}
+        check = request.covering_check(self.application)
+        found = self.hits(request, names, check) if check else {}
         missing: dict[Name, Fields] = {}
+        if check and len(found) == len(names):
+            return found, missing
 
         def ask(names: Iterable[Name], carries: bool = False) -> Check | None:
             keys = {name: self.scopes.of_key(name) for name in names}
@@ -78,11 +83,11 @@ class Table:
                     missing[name] = items[key]
             return check and request.adopt(self.application, check)
 
-        check = request.covering_check(self.application)
-        if not check and (absent := [name for name in names if not self.may_have(name)]):
-            check = ask(absent, carries=True)
-        check = check or request.check(self.application)
-        found |= self.hits(request, [name for name in names if name not in found and name not in missing], check)
+        if not check:
+            if absent := [name for name in names if not self.may_have(name)]:
+                check = ask(absent, carries=True)
+            check = check or request.check(self.application)
+            found |= self.hits(request, [name for name in names if name not in found and name not in missing], check)
         while rest := [name for name in names if name not in found and name not in missing]:
             if check.purges:
                 ask(rest)
@@ -126,19 +131,20 @@ class Table:
 
     def hits(self, request: Request, names: Iterable[Name], check: Check) -> dict[Name, Found]:
         """Return the values in this process that a request with this check may use."""
-        return {name: found for name in names if (found := self.hit(request, name, check))}
-
-    def hit(self, request: Request, name: Name, check: Check) -> Found | None:
-        """Like hits, for one key."""
         if not check.purges:
-            return None
-        entry = self._kept(name) or self._unkept(request, name, check)
-        return decode(entry) if entry else None
+            return {}
+        with self._lock:
+            entries = {name: self._usable(request, name, check) for name in names}
+        return {name: found for name, entry in entries.items() if entry and (found := decode(entry))}
 
     def hit_without_call(self, request: Request, name: Name) -> Found | None:
-        """Like hit, if the request has a check that it may go on using."""
+        """Like hits, for one key, if the request has a check that it may go on using."""
         check = request.covering_check(self.application)
-        return self.hit(request, name, check) if check else None
+        if not check or not check.purges:
+            return None
+        with self._lock:
+            entry = self._usable(request, name, check)
+        return decode(entry) if entry else None
 
     def keep(self, name: Name, entry: Entry) -> bool:
         """Keep an entry if it is valid, and report whether it is."""
@@ -192,21 +198,21 @@ class Table:
         entry = Entry(data, scopes, None if item.get("private") else purges, item.get("epoch", 0), expires)
         return None if self.application.is_blocked(entry) else decode(entry)
 
-    def _kept(self, name: Name) -> Entry | None:
-        with self._lock:
-            try:
-                entry, _ = self._entries[name]
-            except KeyError:
-                return None
-            if time.monotonic() >= entry.expires or not self.application.is_valid(entry):
-                del self._entries[name]
-                return None
-            self.application.checks.hits[self.name] += 1
-            return entry
+    # The caller of each method below must hold the lock.
+
+    def _usable(self, request: Request, name: Name, check: Check) -> Entry | None:
+        try:
+            entry, _ = self._entries[name]
+        except KeyError:
+            return self._unkept(request, name, check)
+        if time.monotonic() >= entry.expires or not self.application.is_valid(entry):
+            del self._entries[name]
+            return self._unkept(request, name, check)
+        self.application.checks.hits[self.name] += 1
+        return entry
 
     def _unkept(self, request: Request, name: Name, check: Check) -> Entry | None:
         if not request.unkept:
             return None
-        with self._lock:
-            entry, _, loaded_at = request.unkept.get(self, {}).get(name, (None, 0, None))
+        entry, _, loaded_at = request.unkept.get(self, {}).get(name, (None, 0, None))
         return entry if loaded_at is check and time.monotonic() < entry.expires else None

@@ -65,7 +65,7 @@ class Response(NamedTuple):
     def fields(self) -> dict[str, Any]:
         """Return the body's JSON object, or an empty one for any other body, such as that of a load balancer."""
         try:
-            value = json.loads(self.body)
+            value = json.loads(self.body.decode())
         except ValueError, RecursionError:
             return {}
         return value if isinstance(value, dict) else {}

@@ -8,7 +8,7 @@ from typing import Any
 
 from asgiref.sync import sync_to_async
 from django.conf import settings
-from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
+from django.core.cache.backends.base import DEFAULT_TIMEOUT, MEMCACHE_MAX_KEY_LENGTH, BaseCache
 from django.core.exceptions import ImproperlyConfigured
 from django.core.signals import request_finished, request_started
 from django.dispatch import receiver
@@ -133,6 +133,11 @@ class KlatchCache(BaseCache):
         """Invalidate all values at this LOCATION, of all sites."""
         self._access().invalidate([self._cache._scopes.all])
 
+    def validate_key(self, key: str) -> None:
+        """Warn like Django, whose own test of a key takes half as long as the unpickling of a typical value."""
+        if len(key) > MEMCACHE_MAX_KEY_LENGTH or " " in key or not key.isprintable():
+            super().validate_key(key)
+
     # BaseCache's versions of these methods lack the tags, or are built from single gets and sets. They run in the
     # request's thread, which has its transaction.
 
@@ -248,10 +253,10 @@ _thread = _Thread()
 
 
 def _current_request() -> Request | None:
-    for request in (requests.current.get(), _thread.asgi_request):
-        if isinstance(request, Request) and not request.ended:
-            return request
-    return None
+    if request := Request.running():
+        return request
+    request = _thread.asgi_request
+    return request if request and not request.ended else None
 
 
 @receiver(request_started)

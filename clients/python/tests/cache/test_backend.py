@@ -12,6 +12,7 @@ from pathlib import Path
 from unittest import mock
 
 from django.core.cache import cache, caches
+from django.core.cache.backends.base import memcache_key_warnings
 from django.core.exceptions import ImproperlyConfigured
 from django.core.handlers.asgi import ASGIHandler
 from django.core.signals import request_finished, request_started
@@ -181,6 +182,12 @@ class BackendTests(Processes, SimpleTestCase):
             in_request(self.b.get_or_set, "k", "loaded").result()
             self.a.set("k", "written")
         self.assertEqual(self.everywhere("k"), ["written", "written"])
+
+    def test_key_gets_the_warnings_of_djangos_own_backends(self):
+        for key in ["k" * 250, "k" * 251, "", *map(chr, range(256)), "\u2028"]:
+            with mock.patch("warnings.warn") as warn:
+                self.a.validate_key(key)
+            self.assertEqual([call.args[0] for call in warn.mock_calls], list(memcache_key_warnings(key)))
 
     def test_put_after_a_hit_invalidates_despite_an_earlier_miss(self):
         with request():
