@@ -173,14 +173,15 @@ class CallTests(FakeClusterCase):
 
     def test_wait_for_a_connection_does_not_shorten_the_time_to_respond(self):
         self.connect(self.node("a"))
-        wait = Pool._acquire
+        pool = self.klatch.cluster.addresses[0].pool  # the probes of other tests' clients must not move the clock
+        wait = pool._acquire
 
         def wait_long(*args):
             is_open = wait(*args)
             self.clock.sleep(3)
             return is_open
 
-        with mock.patch.object(Pool, "_acquire", wait_long):
+        with mock.patch.object(pool, "_acquire", wait_long):
             self.read()
         self.assertEqual(self.clock.pauses, [3])
 
