@@ -33,7 +33,7 @@
       <plugin>
         <artifactId>maven-dependency-plugin</artifactId>
         <configuration>
-          <artifact>org.apache.tomcat:tomcat:11.0.29:tar.gz</artifact>
+          <artifact>org.apache.tomcat:tomcat:11.0.24:tar.gz</artifact>
         </configuration>
       </plugin>
     </plugins>
