@@ -42,6 +42,11 @@ final class Calls implements AutoCloseable {
     /** The last call for which {@link #awaitBriefly} has given up. */
     private volatile CompletableFuture<?> overdue = CompletableFuture.completedFuture(null);
 
+    /** The last result of {@link Client#findReadyNode}, or null. */
+    private CompletableFuture<Void> search;
+    /** Whether that search has ended in time. */
+    private CompletableFuture<Boolean> found;
+
     Calls(Supplier<Client> client, String application) {
         this.client = client;
         this.application = application;
@@ -82,6 +87,33 @@ final class Calls implements AutoCloseable {
             waited.complete(null);
         });
         return waited;
+    }
+
+    /** Reports whether any node is ready. It waits as long as a read, and not at all once that has shown an outage. */
+    synchronized CompletableFuture<Boolean> isAnyNodeReady() {
+        if (timer.isShutdown() || !client.get().isAvailable()) {
+            return CompletableFuture.completedFuture(false);
+        }
+        CompletableFuture<Void> next = client.get().findReadyNode();
+        if (!next.equals(search)) {
+            CompletableFuture<Boolean> result = next.thenApply(ignored -> true);
+            unlessDone(result, maxReadNanos, () -> result.complete(false));
+            search = next;
+            found = result;
+        }
+        return found;
+    }
+
+    /** Runs a task if a call is slow, and no node is ready. */
+    void ifStuckInOutage(CompletableFuture<?> call, Runnable task) {
+        unlessDone(
+                call,
+                maxReadNanos / 2,
+                () -> isAnyNodeReady().thenAccept(isReady -> {
+                    if (!isReady && !call.isDone()) {
+                        task.run();
+                    }
+                }));
     }
 
     /** Runs a task after a delay, unless the future has completed by then, or the caches have been closed. */

@@ -1,5 +1,7 @@
 package klatch.cache;
 
+import static java.util.concurrent.CompletableFuture.completedFuture;
+
 import java.lang.System.Logger.Level;
 import java.util.ArrayList;
 import java.util.HashMap;
@@ -12,6 +14,7 @@ import java.util.stream.Collectors;
 import klatch.cache.Batcher.Kind;
 import klatch.client.Call;
 import klatch.client.Client;
+import klatch.client.TraceContext;
 import klatch.client.Tracing;
 
 /** Sends the invalidations of all caches of an application, and retries those that have failed. It is thread-safe. */
@@ -38,11 +41,15 @@ final class Invalidations {
     private final Tracing tracing;
     private final Client.Log log;
     private final Batcher<Check> batcher;
+    /** For {@link #retryNow}, which is part of a read, and so must not queue behind calls that wait out an outage. */
+    private final Batcher<Check> optional;
     /** The last failure of each scope. */
     private final Map<String, Failure> failed = new ConcurrentHashMap<>();
 
     private final AtomicBoolean retrying = new AtomicBoolean();
     private volatile boolean closed;
+    /** Whether a {@link #retryNow} has failed, and no invalidation has succeeded since. */
+    private volatile boolean failing;
 
     Invalidations(Calls calls, Checks checks, Tracing tracing, Client.Log log) {
         this.calls = calls;
@@ -50,6 +57,7 @@ final class Invalidations {
         this.tracing = tracing;
         this.log = log;
         batcher = new Batcher<>(calls, Kind.WRITE, THREADS, MAX_SCOPES);
+        optional = new Batcher<>(calls, Kind.OPTIONAL, THREADS, MAX_SCOPES);
     }
 
     /** Reports whether one of the scopes has an invalidation that has failed, and that no retry has made good. */
@@ -67,23 +75,51 @@ final class Invalidations {
     }
 
     /**
+     * Retries a scope that {@link #retryLater} has taken over, unless there is an outage. If only one node hangs, other
+     * servers still use the old value, so the caller has to wait for this. The future never fails.
+     */
+    CompletableFuture<Void> retryNow(String scope, String all) {
+        Failure failure = failed.get(scope);
+        TraceContext trace = tracing.current();
+        CompletableFuture<Boolean> isWorthTrying = failing ? completedFuture(false) : calls.isAnyNodeReady();
+        return isWorthTrying.thenCompose(tries -> {
+            if (!tries) {
+                return completedFuture(null);
+            }
+            return optional.add(all, List.of(new Item<>(scope)), trace, batch -> call(all, batch, true))
+                    .getFirst()
+                    .handle((check, error) -> {
+                        if (error == null) {
+                            failed.remove(scope, failure);
+                        } else {
+                            failing = true;
+                            retryLater(List.of(scope), all); // its success ends the outage
+                        }
+                        return null;
+                    });
+        });
+    }
+
+    /**
      * Invalidates scopes of the cache whose scope is "all". The result is a check from afterwards, or null. After a
      * failure, the caller must call {@link #retryLater}.
      */
     CompletableFuture<Check> send(String all, List<String> scopes) {
         List<Item<Check>> items = scopes.stream().map(Item<Check>::new).collect(Collectors.toList());
-        List<CompletableFuture<Check>> sent = batcher.add(all, items, tracing.current(), batch -> call(all, batch));
+        List<CompletableFuture<Check>> sent =
+                batcher.add(all, items, tracing.current(), batch -> call(all, batch, false));
         return CompletableFuture.allOf(sent.toArray(CompletableFuture[]::new)).thenApply(ignored -> {
             Check check = sent.get(0).join();
             return sent.stream().allMatch(result -> result.join() == check) ? check : null;
         });
     }
 
-    private void call(String all, List<Item<Check>> items) {
+    private void call(String all, List<Item<Check>> items, boolean isOptional) {
         Map<String, Object> body = Map.of("scopes", Item.scopesOf(items), "caches", List.of(all));
         Call call = calls.call("invalidate", body).slack(Calls.WRITE_SLACK);
         var carried = new CarriedCheck(checks, call);
-        Check check = checks.afterChange(carried.receive(calls.send(call)), true);
+        Check check = checks.afterChange(carried.receive(calls.send(isOptional ? call.optional() : call)), true);
+        failing = false;
         items.forEach(item -> item.result.complete(check));
     }
 

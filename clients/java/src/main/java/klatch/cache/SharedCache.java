@@ -186,12 +186,19 @@ public final class SharedCache {
         }
         if (!since.hasSucceeded()) {
             retryAsInvalidation(List.of(scopes.ofKey(key)));
-            return completedFuture(false);
+            return invalidateInstead(key);
         }
         if (value.isTooLarge()) {
             warn(warnedOfSize, sizeError(value).getMessage());
+            return delete(request, List.of(key)).handle((deleted, error) -> false);
         }
-        return store(request, Op.SET_AFTER_MISS, key, value, since).exceptionally(error -> false);
+        return store(request, Op.SET_AFTER_MISS, key, value, since)
+                .exceptionallyCompose(error -> invalidateInstead(key));
+    }
+
+    /** Ends a set after a miss that has failed. That proves no outage: perhaps only one node hangs. */
+    private CompletableFuture<Boolean> invalidateInstead(String key) {
+        return caches.invalidations.retryNow(scopes.ofKey(key), scopes.all).thenApply(ignored -> false);
     }
 
     /** Stores a value. It leaves the key empty instead if somebody has deleted or written it after a check. */

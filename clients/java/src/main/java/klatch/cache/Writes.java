@@ -78,10 +78,17 @@ final class Writes {
         Batcher<Result> batcher = op == Op.SET_AFTER_MISS ? afterMiss : ordinary;
         TraceContext trace = cache.caches.tracing.current();
         int renewals = request.renewals();
-        return fills.after(scopes)
+        CompletableFuture<List<Result>> written = fills.after(scopes)
                 .thenCompose(ignored ->
-                        all(batcher.add(fields, items, trace, batch -> new Put(cache, op, since).run(batch))))
-                .whenComplete((results, error) -> {
+                        all(batcher.add(fields, items, trace, batch -> new Put(cache, op, since).run(batch))));
+        if (op == Op.SET_AFTER_MISS) {
+            calls.ifStuckInOutage(written, () -> {
+                var outage = new KlatchException(503, "No klatch node is ready", null);
+                items.forEach(item -> item.result.completeExceptionally(outage));
+                written.completeExceptionally(outage);
+            });
+        }
+        return written.whenComplete((results, error) -> {
                     if (error != null && op != Op.ADD) {
                         cache.retryAsInvalidation(scopes);
                     }
@@ -127,13 +134,18 @@ final class Writes {
         }
 
         void run(List<Item<Result>> items) {
-            List<Item<Result>> left = items;
+            List<Item<Result>> left = awaited(items);
             for (int round = 0; !left.isEmpty(); round++) {
                 if (round == MAX_ROUNDS) {
                     throw new KlatchException(503, "Other nodes keep invalidating the key of a write", null);
                 }
                 left = round == 0 && checks.purges != null ? send(left) : checkAndSend(left);
             }
+        }
+
+        /** Leaves out the items whose callers have given up. With a new epoch, they could overwrite a later write. */
+        private List<Item<Result>> awaited(List<Item<Result>> items) {
+            return items.stream().filter(item -> !item.result.isDone()).toList();
         }
 
         /**
@@ -151,7 +163,8 @@ final class Writes {
                 items.forEach(item -> item.result.complete(new Result(false, null)));
                 return List.of();
             }
-            return send(items);
+            List<Item<Result>> left = awaited(items);
+            return left.isEmpty() ? left : send(left);
         }
 
         /** Returns the items that the owners call stale. */

@@ -3,6 +3,7 @@ package klatch.client;
 import java.lang.System.Logger.Level;
 import java.net.InetAddress;
 import java.util.List;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.LongAdder;
 import java.util.function.Supplier;
@@ -48,6 +49,8 @@ public class Client implements ClientHealth, AutoCloseable {
     private final LongAdder failures = new LongAdder();
     private volatile long partialUntil = System.nanoTime();
     private volatile boolean closed;
+    /** It is null if the client does not look for nodes. */
+    private Monitor monitor;
 
     /** Starts a client, without waiting for the cluster. It throws IllegalArgumentException for an invalid setting. */
     public Client(ClientSettings settings, Log logger) {
@@ -56,7 +59,8 @@ public class Client implements ClientHealth, AutoCloseable {
 
     Client(ClientSettings settings, Log logger, Monitor.Resolver resolver, Timing timing) {
         this(settings, logger, timing);
-        background.every(timing.interval, new Monitor(this, resolver, settings.discovers())::refresh);
+        monitor = new Monitor(this, resolver, settings.discovers());
+        background.every(timing.interval, monitor::refresh);
     }
 
     /** Creates a client that does not look for nodes. */
@@ -162,6 +166,14 @@ public class Client implements ClientHealth, AutoCloseable {
             partialUntil = System.nanoTime();
             return true;
         }
+    }
+
+    /**
+     * Returns a future that completes once a node has replied that it is ready. That tells one hung node from an outage
+     * sooner than a call, which tries one node after another. In an outage, all callers get the same future.
+     */
+    public CompletableFuture<Void> findReadyNode() {
+        return monitor == null ? CompletableFuture.completedFuture(null) : monitor.findReady();
     }
 
     public boolean isClosed() {

@@ -7,6 +7,7 @@ import java.net.UnknownHostException;
 import java.util.ArrayList;
 import java.util.Comparator;
 import java.util.List;
+import java.util.concurrent.CompletableFuture;
 import klatch.client.Address.Readiness;
 
 /** Resolves names, probes addresses and discovers members. Each step has its own thread, so none waits for another. */
@@ -20,6 +21,8 @@ final class Monitor {
     private final Resolver resolver;
     private final boolean discovery;
     private volatile boolean discovered;
+    /** The result of the last {@link #findReady}. */
+    private volatile CompletableFuture<Void> search = CompletableFuture.completedFuture(null);
 
     Monitor(Client client, Resolver resolver, boolean discovery) {
         this.client = client;
@@ -38,6 +41,20 @@ final class Monitor {
         }
         client.addresses.endpoints().forEach(this::startLookup);
         startDiscovery();
+    }
+
+    /**
+     * Probes all addresses now, unless an earlier search has found none yet. The future completes when a probe finds
+     * a ready node. Each address is suspect until its probe has ended, so the next call avoids a node that hangs.
+     */
+    synchronized CompletableFuture<Void> findReady() {
+        if (search.isDone()) {
+            search = new CompletableFuture<>();
+            List<Address> addresses = client.addresses.all();
+            addresses.forEach(address -> address.suspect = true);
+            addresses.forEach(this::startProbe);
+        }
+        return search;
     }
 
     private void startLookup(Endpoint endpoint) {
@@ -83,6 +100,9 @@ final class Monitor {
         client.outage.probed(began, client.addresses::anyReady);
         client.log.probed(address);
         checkCluster(address, began);
+        if (address.isReady()) {
+            search.complete(null);
+        }
         if (!discovered && address.isReady()) {
             startDiscovery();
         }

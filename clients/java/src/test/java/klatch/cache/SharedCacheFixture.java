@@ -19,6 +19,7 @@ import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.BooleanSupplier;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
+import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import klatch.client.Call;
 import klatch.client.Client;
@@ -68,12 +69,12 @@ abstract class SharedCacheFixture {
             apps.add(this);
         }
 
-        void connect(TestNode target) {
+        void connect(TestNode... targets) {
             if (client != null) {
                 client.close();
             }
             var settings = new ClientSettings();
-            settings.nodes = target.url;
+            settings.nodes = Stream.of(targets).map(target -> target.url).collect(Collectors.joining(","));
             client = new Client(settings, (level, line, cause) -> {}) {
                 @Override
                 public Reply send(Call call) {
