@@ -48,10 +48,10 @@ public final class Blocking {
         try {
             return result.join();
         } catch (CompletionException e) {
-            if (e.getCause() instanceof Error) {
-                throw (Error) e.getCause();
+            if (e.getCause() instanceof Error error) {
+                throw error;
             }
-            throw e.getCause() instanceof RuntimeException ? (RuntimeException) e.getCause() : e;
+            throw e.getCause() instanceof RuntimeException cause ? cause : e;
         }
     }
 }

@@ -35,12 +35,12 @@ public final class Group {
 
     /** Returns the names of a group's attributes, or an empty list if the encoded value is not a group. */
     public static List<String> membersOf(Object encoded) {
-        return encoded instanceof Group ? ((Group) encoded).names : List.of();
+        return encoded instanceof Group group ? group.names : List.of();
     }
 
     @Override
     public boolean equals(Object other) {
-        return other instanceof Group && ((Group) other).names.equals(names) && ((Group) other).bytes.equals(bytes);
+        return other instanceof Group group && group.names.equals(names) && group.bytes.equals(bytes);
     }
 
     @Override

@@ -64,7 +64,7 @@ public final class Key {
 
     @Override
     public boolean equals(Object other) {
-        return other instanceof Key && ((Key) other).id.equals(id);
+        return other instanceof Key key && key.id.equals(id);
     }
 
     @Override

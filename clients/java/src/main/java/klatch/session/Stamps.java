@@ -98,23 +98,15 @@ public final class Stamps {
 
     /** Returns the time in a value, or null. A mere date, such as that of a booking, is none. */
     private static Instant timeOf(Object value) {
-        if (value instanceof Instant) {
-            return (Instant) value;
-        }
-        if (value instanceof OffsetDateTime) {
-            return ((OffsetDateTime) value).toInstant();
-        }
-        if (value instanceof ZonedDateTime) {
-            return ((ZonedDateTime) value).toInstant();
-        }
-        if (value instanceof LocalDateTime) {
-            return ((LocalDateTime) value).atZone(ZoneId.systemDefault()).toInstant();
-        }
-        if (value instanceof Calendar) {
-            return ((Calendar) value).toInstant();
-        }
-        boolean isDate = value instanceof Date
-                && !"java.sql.Date".equals(value.getClass().getName());
-        return isDate ? Instant.ofEpochMilli(((Date) value).getTime()) : null;
+        return switch (value) {
+            case Instant time -> time;
+            case OffsetDateTime time -> time.toInstant();
+            case ZonedDateTime time -> time.toInstant();
+            case LocalDateTime time -> time.atZone(ZoneId.systemDefault()).toInstant();
+            case Calendar time -> time.toInstant();
+            case Date time
+            when !"java.sql.Date".equals(time.getClass().getName()) -> Instant.ofEpochMilli(time.getTime());
+            case null, default -> null;
+        };
     }
 }

@@ -66,12 +66,12 @@ final class Change extends Write {
         var sizes = new HashMap<String, Integer>();
         values.forEach((name, value) -> {
             Object encoded = Revision.resolveGroup(value, values);
-            if (encoded instanceof Group) {
-                sizes.put(String.join("\" with \"", ((Group) encoded).names), ((Group) encoded).bytes.remaining());
-            } else if (encoded instanceof ByteBuffer && !name.startsWith(Names.GROUP)) {
-                sizes.put(name, ((ByteBuffer) encoded).remaining());
-            } else if (encoded instanceof String) {
-                sizes.put(name, ((String) encoded).length());
+            if (encoded instanceof Group group) {
+                sizes.put(String.join("\" with \"", group.names), group.bytes.remaining());
+            } else if (encoded instanceof ByteBuffer bytes && !name.startsWith(Names.GROUP)) {
+                sizes.put(name, bytes.remaining());
+            } else if (encoded instanceof String text) {
+                sizes.put(name, text.length());
             }
         });
         return sizes.keySet().stream()

@@ -74,8 +74,8 @@ final class CommitHook implements ActionHook, OutputBuffer {
         // If Tomcat has recycled this response without completing its previous request, that request's CommitHook is
         // still installed. Delegate to Tomcat's original hook and buffer instead, or the old CommitHooks would form an
         // ever longer chain.
-        hook = oldHook instanceof CommitHook ? ((CommitHook) oldHook).hook : oldHook;
-        buffer = oldBuffer instanceof CommitHook ? ((CommitHook) oldBuffer).buffer : oldBuffer;
+        hook = oldHook instanceof CommitHook outer ? outer.hook : oldHook;
+        buffer = oldBuffer instanceof CommitHook outer ? outer.buffer : oldBuffer;
     }
 
     void remove() {

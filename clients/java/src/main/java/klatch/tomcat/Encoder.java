@@ -74,8 +74,8 @@ final class Encoder {
 
     /** Returns the length in bytes of a serialized value, or 0 for any other value, such as a string or number. */
     static int lengthOf(Object encoded) {
-        Object bytes = encoded instanceof Group ? ((Group) encoded).bytes : encoded;
-        return bytes instanceof ByteBuffer ? ((ByteBuffer) bytes).remaining() : 0;
+        Object bytes = encoded instanceof Group group ? group.bytes : encoded;
+        return bytes instanceof ByteBuffer buffer ? buffer.remaining() : 0;
     }
 
     private void encodeAlone(String name) {

@@ -71,10 +71,9 @@ final class Cluster implements SmartInitializingSingleton, AutoCloseable {
      */
     private Client client() {
         ClientHealth shared = sessions == null ? null : sessions.getHealth();
-        if (!(shared instanceof Client) || ((Client) shared).isClosed()) {
+        if (!(shared instanceof Client client) || client.isClosed()) {
             return ownClient();
         }
-        var client = (Client) shared;
         if (client.cacheHooks == null) {
             client.cacheHooks = () -> new SessionHook(caches);
         }
