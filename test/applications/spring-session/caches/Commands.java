@@ -18,7 +18,15 @@ final class Commands {
   private static final HttpClient HTTP = HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).build();
   private static final ObjectMapper JSON = new ObjectMapper();
 
-  record Command(String id, String op, String cache, List<String> args, Map<String, Object> values) {}
+  record Command(String id, String op, String cache, List<String> args, Map<String, Object> values) {
+    /**
+     * Returns the keys of translations, such as 12/de, or else all other keys. Spring evicts each key on its own, so a
+     * translation must go after its page. In between, a request could otherwise translate the old page, and cache that.
+     */
+    List<String> keys(boolean translations) {
+      return args.stream().filter(key -> key.contains("/") == translations).toList();
+    }
+  }
 
   /** Runs a command that has one key and no load function, and returns its result. It blocks. */
   static Map<String, Object> runOnKey(Cache cache, Command command) {

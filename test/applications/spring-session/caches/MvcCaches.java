@@ -97,7 +97,13 @@ public class MvcCaches {
     var values = new HashMap<String, Object>();
     switch (command.op()) {
       case "get", "getMany" -> command.args().forEach(key -> values.put(key, read(command, key)));
-      case "invalidate" -> evictEach(cache, command.args());
+      case "invalidate" -> {
+        try {
+          evictEach(cache, command.keys(false));
+        } finally {
+          evictEach(cache, command.keys(true));
+        }
+      }
       case "invalidateAll" -> cache.clear();
       default -> values.putAll(Commands.runOnKey(cache, command));
     }

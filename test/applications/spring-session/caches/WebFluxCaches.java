@@ -106,12 +106,16 @@ public class WebFluxCaches {
       case "get", "getMany" -> Flux.fromIterable(command.args())
           .concatMap(key -> read(command, key).map(value -> Map.entry(key, value)))
           .collectMap(Map.Entry::getKey, Map.Entry::getValue);
-      case "invalidate" -> Mono.whenDelayError(
-          command.args().stream().map(key -> cached.evict(command.cache(), key)).toList());
+      case "invalidate" -> Flux.concatDelayError(evictEach(command, false), evictEach(command, true)).then();
       case "invalidateAll" -> cached.clear(command.cache());
       default -> Mono.fromCallable(() -> Commands.runOnKey(caches.getCache(command.cache()), command))
           .subscribeOn(Schedulers.boundedElastic());
     };
+  }
+
+  private Mono<Void> evictEach(Command command, boolean translations) {
+    return Mono.defer(() -> Mono.whenDelayError(
+        command.keys(translations).stream().map(key -> cached.evict(command.cache(), key)).toList()));
   }
 
   private Mono<Object> read(Command command, String key) {
