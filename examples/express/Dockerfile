@@ -1,11 +1,11 @@
 # Build from the repository root, which has klatch's client: docker build -f examples/express/Dockerfile .
-FROM node:22.21.1-slim AS build
+FROM node:26.15.1-slim AS build
 WORKDIR /src/examples/express
 COPY clients/node /src/clients/node
 COPY examples/express/package.json examples/express/.npmrc ./
 RUN npm install --ignore-scripts --no-audit --no-fund
 
-FROM node:22.21.1-slim
+FROM node:26.15.1-slim
 WORKDIR /app
 COPY --from=build /src/examples/express/node_modules node_modules
 COPY --chown=65532:65532 examples/express .

@@ -12,8 +12,8 @@
 // Garbage collection
 //
 // V8 frees young objects almost for free, but not those that an old object refers to, even a dead one. A single such
-// reference to a request promotes all that belongs to it, up to 13 KB, which then waits for a full collection. On
-// Node.js 24, each of the following is enough for that, so code that runs for every request avoids all four.
+// reference to a request promotes all that belongs to it, up to 13 KB, which then waits for a full collection. Each
+// of the following is enough for that, so code that runs for every request avoids all four.
 // test/promotion.test.js fails if one of them returns, though it sees the third only in holdResponse.
 //
 // 1. A WeakMap whose value leads back to its key. The young generation's collector takes all values for live.

@@ -12,7 +12,7 @@ const { Client } = require("../lib/client/client.js");
 const FILES = ["index.d.ts", "cache/index.d.ts", "client/types.d.ts"].map((file) =>
   path.join(__dirname, "../lib", file),
 );
-const program = ts.createProgram(FILES, { module: ts.ModuleKind.Node16, types: [] });
+const program = ts.createProgram(FILES, { module: ts.ModuleKind.NodeNext, types: [] });
 const checker = program.getTypeChecker();
 const [sessionTypes, cacheTypes, clientTypes] = FILES.map(declarationsIn);
 

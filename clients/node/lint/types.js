@@ -19,8 +19,8 @@ const program = ts.createProgram(files, {
   checkJs: true,
   strict: true,
   noEmit: true,
-  module: ts.ModuleKind.Node16,
-  lib: ["lib.es2023.d.ts"],
+  module: ts.ModuleKind.NodeNext,
+  lib: ["lib.esnext.d.ts"],
   types: ["node"],
 });
 const errors = files.flatMap((file) => ts.getPreEmitDiagnostics(program, program.getSourceFile(file)));

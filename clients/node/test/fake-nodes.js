@@ -146,28 +146,10 @@ async function connect(t, nodes, options) {
   });
 }
 
-/**
- * Makes setTimeout wait for the returned function, which advances the time. The mock timers of Node.js 20 throw when a
- * timer is cleared twice, or by the next test.
- */
+/** Makes setTimeout wait for the returned function, which advances the time. */
 function mockTimeouts(t) {
-  const real = { setTimeout, clearTimeout };
-  const pending = new Map();
-  let now = 0;
-  t.mock.method(globalThis, "setTimeout", (callback, ms, ...args) => {
-    const timer = real.setTimeout(() => {});
-    pending.set(timer, { due: now + ms, fire: () => callback(...args) });
-    return timer;
-  });
-  t.mock.method(globalThis, "clearTimeout", (timer) => pending.delete(timer) || real.clearTimeout(timer));
-  return (ms) => {
-    now += ms;
-    for (const [timer, { due, fire }] of pending) {
-      if (due > now) continue;
-      pending.delete(timer);
-      fire();
-    }
-  };
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  return (ms) => t.mock.timers.tick(ms);
 }
 
 async function until(condition) {

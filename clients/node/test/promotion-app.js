@@ -51,6 +51,6 @@ process.on("message", () => {
 process.on("disconnect", () => process.exit());
 
 const server = app.listen(0, "127.0.0.1", () => {
-  process.send({ url: `http://127.0.0.1:${server.address().port}`, version: process.version });
+  process.send({ url: `http://127.0.0.1:${server.address().port}` });
 });
 server.keepAliveTimeout = 0;

@@ -6,13 +6,10 @@
 const assert = require("node:assert/strict");
 const { fork } = require("node:child_process");
 const { once } = require("node:events");
-const { existsSync } = require("node:fs");
 const { Agent } = require("node:http");
 const path = require("node:path");
 const { test } = require("node:test");
 const { send, startNode } = require("./site.js");
-
-const NODE_24 = process.env.NODE24_BINARY || path.join(__dirname, "../../../bin/node24/bin/node");
 
 // With these flags, what V8 does depends on the requests, and not on the machine's speed or memory.
 const V8_FLAGS = [
@@ -32,18 +29,15 @@ const BROWSERS = 16;
 const ROUNDS = 250;
 const MAX_BYTES = 1_024;
 
-test("a request with Passport promotes at most 1 KB on Node.js 24", async (t) => {
-  assert.ok(existsSync(NODE_24), "Node.js 24 is missing; run make tools, or set NODE24_BINARY");
+test("a request with Passport promotes at most 1 KB", async (t) => {
   const node = await startNode();
   t.after(node.stop);
   const app = fork(path.join(__dirname, "promotion-app.js"), {
-    execPath: NODE_24,
     execArgv: V8_FLAGS,
     env: { KLATCH_NODES: node.url },
   });
   t.after(() => app.kill());
-  const [{ url, version }] = await once(app, "message");
-  assert.match(version, /^v24\./);
+  const [{ url }] = await once(app, "message");
 
   const agent = new Agent({ keepAlive: true });
   async function logIn(_, i) {

@@ -423,10 +423,15 @@ testBoth("with OpenTelemetry, an idle client makes no spans, and a call continue
   node.members = [{ id: "unreachable", address: "localhost:1" }];
   const setup = `
     const { context, propagation, trace } = require("@opentelemetry/api");
-    const { AlwaysOnSampler, NodeTracerProvider } = require("@opentelemetry/sdk-trace-node");
+    const { AlwaysOnSampler, TracerProvider } = require("@opentelemetry/sdk-trace");
+    const { AsyncLocalStorageContextManager } = require("@opentelemetry/context-async-hooks");
+    context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
+    const { CompositePropagator, W3CBaggagePropagator, W3CTraceContextPropagator } = require("@opentelemetry/core");
+    const propagators = [new W3CTraceContextPropagator(), new W3CBaggagePropagator()];
+    propagation.setGlobalPropagator(new CompositePropagator({ propagators }));
     const spans = [];
     const recorder = { onStart: ({ name }) => spans.push(name), onEnd() {} };
-    new NodeTracerProvider({ sampler: new AlwaysOnSampler(), spanProcessors: [recorder] }).register();
+    trace.setGlobalTracerProvider(new TracerProvider({ sampler: new AlwaysOnSampler(), spanProcessors: [recorder] }));
     new (require("@opentelemetry/instrumentation-dns").DnsInstrumentation)();
     new (require("@opentelemetry/instrumentation-http").HttpInstrumentation)();
     new (require("@opentelemetry/instrumentation-net").NetInstrumentation)()`;
@@ -459,9 +464,10 @@ testBoth("with OpenTelemetry, an idle client makes no spans, and a call continue
 testBoth("a call has the W3C headers with any global propagator, but no empty tracestate", async (t, fakeNode) => {
   const node = await fakeNode(t, "a");
   const setup = `
-    const { context, createTraceState, trace } = require("@opentelemetry/api");
-    const { NodeTracerProvider } = require("@opentelemetry/sdk-trace-node");
-    new NodeTracerProvider().register({ propagator: { inject() { throw new Error("a bug") } } })`;
+    const { context, createTraceState, propagation, trace } = require("@opentelemetry/api");
+    const { AsyncLocalStorageContextManager } = require("@opentelemetry/context-async-hooks");
+    context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
+    propagation.setGlobalPropagator({ inject() { throw new Error("a bug") } })`;
   const script = `
     const client = new Client({ timeout: 600_000 });
     const ids = { traceId: "a".repeat(32), spanId: "b".repeat(16), traceFlags: 1 };

@@ -208,7 +208,7 @@ function readToken(file) {
 }
 
 function isNodeUrl(text) {
-  const url = URL.canParse(text) && new URL(text);
+  const url = URL.parse(text);
   return url && /^https?:$/.test(url.protocol) && url.href === url.origin + url.pathname;
 }
 

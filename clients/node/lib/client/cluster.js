@@ -65,8 +65,7 @@ class Cluster {
 
   /** Waits until the cluster is `identified`, but for at most `ms`. */
   async untilIdentified(ms) {
-    let wake;
-    const woken = new Promise((resolve) => (wake = resolve));
+    const { promise: woken, resolve: wake } = Promise.withResolvers();
     const timer = setTimeout(wake, ms);
     this.#waiters.add(wake);
     await woken;

@@ -1,6 +1,6 @@
 "use strict";
 
-const { parse } = require("cookie");
+const { parseCookie } = require("cookie");
 const { sign, unsign } = require("cookie-signature");
 const { Cookie } = require("express-session");
 
@@ -22,7 +22,7 @@ class Cookies {
     this.#name = name;
     this.#secrets = Array.isArray(secret) ? secret : [secret || req.secret];
 
-    const cookies = parse(req.headers.cookie ?? "");
+    const cookies = parseCookie(req.headers.cookie ?? "");
     // Some applications take the ID from another header, and put it into req.signedCookies or req.cookies.
     // express-session looks there too.
     this.id = this.#verify(unquote(cookies[name])) || req.signedCookies?.[name] || this.#verify(req.cookies?.[name]);
@@ -72,7 +72,7 @@ function deletion(cookie, name) {
 
 /** Returns the values for Set-Cookie that delete the request's cookie with the session ID `id`, whatever its name. */
 function deleteByValue(req, id, cookie) {
-  const cookies = Object.entries(parse(req.headers.cookie ?? ""));
+  const cookies = Object.entries(parseCookie(req.headers.cookie ?? ""));
   return cookies.filter(([, value]) => value.startsWith(`${SIGNED}${id}.`)).map(([name]) => deletion(cookie, name));
 }
 

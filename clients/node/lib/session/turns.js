@@ -27,8 +27,7 @@ class Turns {
     // withLock. That call is no longer nested in the block, so it waits in the outer queue.
     if (this.#closed) return this.#parent.take(task);
     const previous = this.#last;
-    let finish;
-    const finished = new Promise((resolve) => (finish = resolve));
+    const { promise: finished, resolve: finish } = Promise.withResolvers();
     const last = Promise.all([previous, finished]).then(() => {
       if (this.#last === last) this.#last = null;
     });
