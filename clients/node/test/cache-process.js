@@ -14,9 +14,9 @@ const DOWN = { status: 503, type: "urn:klatch:error:store-unavailable", detail: 
 const NO_SOCKETS = "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n";
 
 /**
- * Starts a process of the test's application. A proxy counts its `calls` by operation. `fault(operation)` may return a
- * problem to respond with, and `hold(operation, response)` a promise for which the node's response waits. The call itself
- * waits for `delay(operation, body)`. Without `sockets`, the calls are HTTP requests.
+ * Starts a process of the test's application. A proxy counts its `calls` by operation. `fault(operation, body)` may
+ * return a problem to respond with, and `hold(operation, response)` a promise for which the node's response waits. The
+ * call itself waits for `delay(operation, body)`. Without `sockets`, the calls are HTTP requests.
  */
 async function startProcess(t, node, options, { sockets = true } = {}) {
   const p = { calls: {}, lines: [], url: node.url, fault() {}, hold() {}, delay() {} };
@@ -26,9 +26,10 @@ async function startProcess(t, node, options, { sockets = true } = {}) {
     p.calls[operation] = (p.calls[operation] ?? 0) + 1;
     try {
       const body = await text(req);
-      const fault = p.fault(operation);
+      const fields = body && JSON.parse(body);
+      const fault = p.fault(operation, fields);
       if (fault) return res.writeHead(fault.status).end(JSON.stringify(fault));
-      await p.delay(operation, body && JSON.parse(body));
+      await p.delay(operation, fields);
       const response = await send(p.url + req.url, { method: req.method, headers: req.headers }, body);
       await p.hold(operation, response);
       res.writeHead(response.status, response.headers).end(response.body);

@@ -9,6 +9,7 @@ const { KlatchCaches, KlatchError } = require("connect-klatch/cache");
 const { DOWN, counted, gate, never, startProcess, stopClock, until } = require("./cache-process.js");
 const { mockTimeouts } = require("./fake-nodes.js");
 const { login, startNode, startSite } = require("./site.js");
+const { Scopes } = require("../lib/cache/scopes.js");
 const { grants } = require("../lib/client/grants.js");
 
 const LARGEST = "x".repeat((900 << 10) - 2); // its JSON has two quotes
@@ -132,6 +133,39 @@ describe("a write", { timeout: 60_000 }, () => {
     await assert.rejects(p.cache.set("k", "other"), { status: 503 });
     assert.equal(p.calls.put, 10);
   });
+
+  test("that stays stale fails alone, and spares its batch and the queue", async (t) => {
+    const p = await startProcess(t, node);
+    const stuck = new Scopes(t.name, "test").ofKey(0);
+    p.fault = (operation, body) => {
+      if (operation !== "put" || body.items[0].key !== stuck) return undefined;
+      return { status: 200, items: body.items.map(({ key }) => ({ status: key === stuck ? "stale" : "stored" })) };
+    };
+    const released = gate();
+    p.hold = (operation) => operation === "put" && released;
+    const writes = range(10_000).map((key) => p.cache.set(key, "value"));
+    writes[0].catch(released.open);
+    const results = await Promise.allSettled(writes);
+    assert.equal(results[0].reason.status, 503);
+    assert.equal(results.filter(({ reason }) => reason).length, 1);
+  });
+
+  for (const [name, problem, failed] of [
+    ["whose owner is unavailable fails only its call", { ...DOWN, type: "urn:klatch:error:cache-unavailable" }, 500],
+    ["that meets an outage also fails the writes that wait", DOWN, 2_500],
+  ]) {
+    test(name, async (t) => {
+      const p = await startProcess(t, node);
+      const first = new Scopes(t.name, "test").ofKey(0);
+      p.fault = (operation, body) => operation === "put" && body.items[0].key === first && problem;
+      const released = gate();
+      p.hold = (operation) => operation === "put" && released;
+      const writes = range(10_000).map((key) => p.cache.set(key, "value")); // 16 calls are in flight, and 4 wait
+      writes[0].catch(released.open);
+      const results = await Promise.allSettled(writes);
+      assert.equal(results.filter(({ reason }) => reason).length, failed);
+    });
+  }
 
   test("succeeds with a MemoryStore, which keeps nothing", async () => {
     const caches = new KlatchCaches({ application: "test", store: new MemoryStore() });

@@ -60,7 +60,9 @@ class Writes {
     const fills = this.#owners.filling([key]);
     const add = async () => {
       if (fills) await fills;
-      return (await this.#batches.add(header, [write]))[0];
+      const [status] = await this.#batches.add(header, [write]);
+      if (status === "stale") throw new KlatchError(503, "unavailable", "the owner of a cache's key keeps changing");
+      return status;
     };
     const status = this.#latest.get(key)?.then(add) ?? add();
     this.#latest.set(key, status);
@@ -95,14 +97,15 @@ class Writes {
       return await this.#sendUntilCurrent(header, writes);
     } catch (error) {
       this.#checks.expire();
-      if (error instanceof KlatchError && isFailure(error)) this.#batches.failWaiting(error);
+      if (isOutage(error)) this.#batches.failWaiting(error);
       throw error;
     }
   }
 
   /**
    * The client's epoch dates a write. If the owner finds it stale, the write may be an old attempt that a paused node
-   * has held. Sending it again after a check shows that the caller still waits.
+   * has held. Sending it again after a check shows that the caller still waits. A write whose status is still
+   * "stale" after the last round has failed, but the others of its batch have not.
    *
    * @param {Header} header
    * @param {Write[]} writes
@@ -121,9 +124,10 @@ class Writes {
       const results = await this.#call({ ...header, id, items: stale.map(({ item }) => item) });
       stale.forEach((write, i) => statuses.set(write, results[i].status));
       stale = stale.filter((write) => statuses.get(write) === "stale");
-      if (stale.length === 0) return writes.map((write) => statuses.get(write));
+      if (stale.length === 0) break;
     }
-    throw new KlatchError(503, "unavailable", "the owner of a cache's key keeps changing");
+    if (stale.length > 0) this.#checks.expire();
+    return writes.map((write) => statuses.get(write));
   }
 
   /**
@@ -142,6 +146,16 @@ class Writes {
     this.#checks.noteChange(purges === this.#checks.purges && purges.epoch >= (reply.epoch ?? 0));
     return reply.items;
   }
+}
+
+/**
+ * Reports whether the writes that wait would fail with this error too. After "cache-unavailable" they may succeed,
+ * because it concerns only the owners of one call's keys.
+ *
+ * @param {unknown} error
+ */
+function isOutage(error) {
+  return error instanceof KlatchError && isFailure(error) && error.code !== "cache-unavailable";
 }
 
 module.exports = { Writes };
