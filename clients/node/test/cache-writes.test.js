@@ -309,6 +309,30 @@ describe("a fill", { timeout: 60_000 }, () => {
     });
   }
 
+  test("holds up the end of its job, but neither its read nor another job", async (t) => {
+    const [a, b] = await startTwo(t);
+    mockTimeouts(t);
+    const [read, released] = [gate(), gate()];
+    a.delay = (operation) => operation === "fill" && released;
+    let hasEnded = false;
+    const job = a.caches.job(() => a.cache.get("k", () => "loaded").then(read.open)).then(() => (hasEnded = true));
+    await read;
+    await a.caches.job(() => a.cache.invalidate("other"));
+    assert.equal(hasEnded, false);
+    released.open();
+    await job;
+    assert.equal(await b.cache.get("k"), "loaded");
+  });
+
+  test("that hangs lets its job end", async (t) => {
+    const p = await startProcess(t, node);
+    const released = gate();
+    t.after(released.open);
+    p.delay = (operation) => operation === "fill" && released;
+    assert.equal(await p.caches.job(() => p.cache.get("k", () => "loaded")), "loaded");
+    assert.equal(p.calls.fill, 1);
+  });
+
   for (const [cause, operation, fault] of [
     ["a private miss", "get", { status: 200, items: [{ status: "load", private: true }] }],
     ["a failed get", "get", DOWN],

@@ -277,7 +277,9 @@ class Cache {
       if (own.length > 0) steps.push(this.#fly(own, check, firstCheck, load));
       if (nested.length > 0) steps.push(this.#run(nested, firstCheck, load));
       if (steps.length > 0) await Promise.all(steps);
-      if (!request.work) await this.#owners.filling(own.map(({ scopes }) => scopes[1])); // a script may exit next
+      const ownKeys = own.map(({ scopes }) => scopes[1]);
+      if (request.work) for (const fill of this.#owners.fillsOf(ownKeys)) request.noteFill(fill);
+      else await this.#owners.filling(ownKeys); // a script may exit next
 
       for (const flight of own.concat(nested)) {
         if (flight.failed) throw flight.error;

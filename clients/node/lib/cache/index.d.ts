@@ -63,6 +63,9 @@ export class KlatchCaches {
    * Runs `fn` like a request, and returns its result. Its reads share one check, and see every invalidation that has
    * resolved before the job began. Use it for each message of a queue, and for the requests of a framework that takes
    * no such middleware, such as Hono.
+   *
+   * It resolves once the nodes have the values that `fn` has loaded, so a script may exit next. It waits at most a
+   * second for that.
    */
   job<T>(fn: () => T | PromiseLike<T>): Promise<T>;
   /** Adds a cache. Its name has at most 128 bytes, and must be unique within this instance. */

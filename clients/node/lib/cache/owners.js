@@ -73,8 +73,18 @@ class Owners {
   /** Returns a promise that resolves when the fills of these keys have ended or are overdue, if there are any. */
   filling(keys) {
     if (this.#filling.size === 0) return undefined;
-    const fills = new Set(keys.flatMap((key) => this.#filling.get(key) ?? []));
+    const fills = this.fillsOf(keys);
     return fills.size > 0 ? unlessOverdue(Promise.all(fills)) : undefined;
+  }
+
+  /**
+   * Returns a promise for each fill of these keys that has not ended.
+   *
+   * @param {string[]} keys their scopes
+   * @returns {Set<Promise<void>>}
+   */
+  fillsOf(keys) {
+    return new Set(keys.flatMap((key) => this.#filling.get(key) ?? []));
   }
 
   async #getOnce(cache, keys, check, firstCheck, wait) {

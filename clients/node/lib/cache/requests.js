@@ -2,6 +2,7 @@
 
 const { AsyncLocalStorage } = require("node:async_hooks");
 const { Misses } = require("./misses.js");
+const { unlessOverdue } = require("./overdue.js");
 
 const AFTERMATH_MS = 60_000; // how long the first check of a request counts, once its response has ended
 
@@ -22,11 +23,25 @@ class Request {
     this.began = began;
     this.work = work;
   }
+
+  /**
+   * Makes a job wait for a fill before it ends, since its script may exit next. A web request does not wait.
+   *
+   * @param {Promise<unknown>} ended never rejects
+   */
+  noteFill(ended) {
+    if (!(this.work instanceof Job)) return;
+    const { fills } = this.work;
+    fills.add(ended);
+    ended.then(() => fills.delete(ended));
+  }
 }
 
 /** Takes the place of a response, for background work. */
 class Job {
   destroyed = false;
+  /** @type {Set<Promise<unknown>>} */
+  fills = new Set(); // those that the job has begun, and that have not ended
 }
 
 /** Finds the web request or job of the running code. */
@@ -59,6 +74,7 @@ class Requests {
     } finally {
       request.work.destroyed = true;
       outer.firstCheck ??= request.firstCheck;
+      if (request.work.fills.size > 0) await unlessOverdue(Promise.all(request.work.fills));
     }
   }
 
