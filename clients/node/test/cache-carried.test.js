@@ -179,6 +179,7 @@ describe("the read of a session", { timeout: 60_000 }, () => {
   test("is not asked for a check while an invalidation is unstored", async (t) => {
     const { site, cache, page } = await startShop(t);
     site.hold = (call, response) => {
+      if (!call.line.endsWith("/check")) return;
       response.body = JSON.stringify({ ...JSON.parse(response.body), unstored: ["x".repeat(22)] });
     };
     await cache.get("k", never);

@@ -26,7 +26,7 @@ async function startProcess(t, node, options, { sockets = true } = {}) {
     p.calls[operation] = (p.calls[operation] ?? 0) + 1;
     try {
       const body = await text(req);
-      const fields = body && JSON.parse(body);
+      const fields = body && JSON.parse(body.split("\n", 1)[0]); // values may follow the first line
       const fault = p.fault(operation, fields);
       if (fault) return res.writeHead(fault.status).end(JSON.stringify(fault));
       await p.delay(operation, fields);

@@ -12,6 +12,7 @@ const { KlatchCaches } = require("connect-klatch/cache");
 const { encode } = require("../lib/cache/json.js");
 const { Scopes } = require("../lib/cache/scopes.js");
 const { never, startProcess } = require("./cache-process.js");
+const { unpackValues } = require("../lib/client/values.js");
 const { mockTimeouts } = require("./fake-nodes.js");
 const { send, startNode } = require("./site.js");
 
@@ -125,6 +126,30 @@ test("a client that knows only JSON neither gets a stand-in, nor shares an empti
   assert.equal(await cache.get("text", never), "shared");
   assert.deepEqual(await cache.get("user", () => ({ blocked: new Set([7]) })), { blocked: new Set([7]) });
   assert.deepEqual(await cache.get("user", never), { blocked: new Set([7]) });
+});
+
+for (const sockets of [true, false]) {
+  test(`values travel unencoded ${sockets ? "on a WebSocket" : "over HTTP"}`, async (t) => {
+    const [a, b] = await Promise.all([0, 1].map(() => startProcess(t, node, {}, { sockets })));
+    const values = ["Grüße 🍰", 7, "two\nlines", "\ud800", { list: [] }];
+    const sent = [];
+    a.delay = (operation, body) => ["put", "fill"].includes(operation) && sent.push(...body.items);
+    await Promise.all(values.map((value, i) => a.cache.set(`set ${i}`, value)));
+    await Promise.all(values.map((value, i) => a.cache.get(`load ${i}`, () => value)));
+    assert.equal(sent.filter((item) => item.length > 0 && !("value" in item)).length, 8);
+
+    let received = "";
+    b.hold = (operation, response) => void (received += response.body);
+    const keys = ["set", "load"].flatMap((kind) => values.map((_, i) => `${kind} ${i}`));
+    assert.deepEqual([...(await b.cache.getMany(keys, never)).values()], [...values, ...values]);
+    assert.match(received, /Grüße 🍰/);
+  });
+}
+
+test("a body whose values do not match their lengths is malformed", () => {
+  for (const body of ['{"items":[{"length":3}]}\nab', '{"items":[{"length":1}]}\nab', "<html>\n", "null", ""]) {
+    assert.equal(unpackValues(Buffer.from(body)), undefined, body);
+  }
 });
 
 test("a null tag is no tag", async (t) => {

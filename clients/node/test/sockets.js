@@ -17,7 +17,9 @@ function acceptSocket(upgrade, handler, onCancel = () => {}) {
   upgrader.handleUpgrade(upgrade, socket, Buffer.alloc(0), (ws) => {
     ws.on("error", () => {});
     ws.on("message", (message) => {
-      const [head, body] = message.toString().split("\n");
+      const newline = message.indexOf("\n");
+      const head = message.toString("utf8", 0, newline);
+      const body = message.toString("utf8", newline + 1);
       const { id, cancel, method, path, headers } = JSON.parse(head);
       if (cancel) return onCancel(id);
       const req = Object.assign(Readable.from([body]), { id, method, url: path, socket });

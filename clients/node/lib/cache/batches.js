@@ -1,6 +1,6 @@
 "use strict";
 
-const MAX_BYTES = 1_000 << 10; // of the items of one call, as JSON; a larger item goes alone
+const MAX_BYTES = 960 << 10; // of the items of one call; a larger item goes alone
 
 /**
  * Combines items into calls, of which only a few are in flight. An item that has to wait joins the next call with the

@@ -1,6 +1,7 @@
 "use strict";
 
 const { createHash } = require("node:crypto");
+const { VALUES_TYPE } = require("../client/values.js");
 const { Batches } = require("./batches.js");
 const { OVERDUE_MS, unlessOverdue, whenOverdue } = require("./overdue.js");
 const { MAX_KEYS, sizeOfItem, toItem } = require("./values.js");
@@ -151,7 +152,9 @@ class Owners {
 
   async #call(operation, fields, carrier) {
     const application = this.#application;
-    const options = { body: { application, ...fields }, affinity: application, write: false, optional: true, carrier };
+    const body = { application, ...fields };
+    const headers = operation === "get" ? { Accept: VALUES_TYPE } : { "Content-Type": VALUES_TYPE };
+    const options = { body, headers, affinity: application, write: false, optional: true, carrier };
     try {
       return await this.#client.call("POST", `/v1/application-caches/${operation}`, options);
     } catch {

@@ -20,7 +20,7 @@ function toItem({ key, text, tags, ttlMs }) {
   if (tags.length > MAX_TAGS || Buffer.byteLength(text) > MAX_VALUE_BYTES) return undefined;
   const integer = Number(text);
   if (Number.isSafeInteger(integer)) return { key, integer, tags, ttlMs };
-  return { key, value: Buffer.from(text).toString("base64"), tags, ttlMs };
+  return { key, value: text, tags, ttlMs };
 }
 
 /**
@@ -30,17 +30,16 @@ function toItem({ key, text, tags, ttlMs }) {
  */
 function textOfHit({ value = "", integer }) {
   if (Number.isSafeInteger(integer)) return String(integer);
-  const text = Buffer.from(value, "base64").toString();
-  return isIntact(text) ? text : undefined;
+  return isIntact(value) ? value : undefined;
 }
 
 /**
- * Returns the approximate size of an item as JSON.
+ * Returns the approximate size of an item in a call, in bytes.
  *
  * @param {Item} item
  */
 function sizeOfItem({ value = "", tags = [] }) {
-  return 150 + value.length + 25 * tags.length;
+  return 150 + Buffer.byteLength(value) + 25 * tags.length;
 }
 
 module.exports = { MAX_KEYS, sizeOfItem, textOfHit, toItem };

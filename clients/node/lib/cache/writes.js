@@ -2,6 +2,7 @@
 
 const { randomUUID } = require("node:crypto");
 const { KlatchError, isFailure } = require("../client/errors.js");
+const { VALUES_TYPE } = require("../client/values.js");
 const { Batches } = require("./batches.js");
 const { SETTLE_MS } = require("./invalidations.js");
 const { MAX_KEYS, sizeOfItem } = require("./values.js");
@@ -138,7 +139,8 @@ class Writes {
     const application = this.#application;
     const { purges } = this.#checks;
     const body = { application, source: purges.source, epoch: purges.epoch, ...put };
-    const options = { body, affinity: application, write: false, slack: SETTLE_MS, carrier: this.#checks };
+    const headers = { "Content-Type": VALUES_TYPE };
+    const options = { body, headers, affinity: application, write: false, slack: SETTLE_MS, carrier: this.#checks };
     const reply = (await this.#client?.call("POST", "/v1/application-caches/put", options))?.body;
     if (reply?.items?.length !== put.items.length) {
       throw new KlatchError(500, "unexpected-response", "the response to a put is malformed");

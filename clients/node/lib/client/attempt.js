@@ -1,5 +1,7 @@
 "use strict";
 
+const { VALUES_TYPE, unpackValues } = require("./values.js");
+
 const GRACE_MS = 250;
 
 /** An attempt got no connection, or no complete response, in time. */
@@ -53,10 +55,12 @@ class Attempt {
     this.#stopTimer = startTimer(ms, expire, { ref: !this.background });
   }
 
-  respond(status, proof, turn, checkHeader, text) {
+  respond(status, proof, turn, checkHeader, bytes) {
     if (this.ended) return;
     this.#end();
-    this.#resolve({ status, proof, turn, checkHeader, body: parseJson(text), check: undefined, carrier: undefined });
+    const hasValues = status < 300 && this.request.headers?.Accept === VALUES_TYPE;
+    const body = hasValues ? unpackValues(bytes) : parseJson(bytes.toString());
+    this.#resolve({ status, proof, turn, checkHeader, body, check: undefined, carrier: undefined });
   }
 
   fail(error) {

@@ -2,6 +2,7 @@
 
 const timers = require("node:timers/promises");
 const { KlatchError, errorOf, problemOf } = require("./errors.js");
+const { VALUES_TYPE, packValues } = require("./values.js");
 
 const ATTEMPT_MS = 3_000;
 const OPTIONAL_MS = 5_000; // limits an optional call, but leaves it time for a second node after a hung one
@@ -146,6 +147,7 @@ function encode({ method, path, headers, body }, ms) {
     else path += `${path.includes("?") ? "&" : "?"}wait=${duration}`;
   }
   if (!body) return { method, path, headers };
+  if (headers["Content-Type"] === VALUES_TYPE) return { method, path, headers, body: packValues(body) };
   return { method, path, headers: { ...headers, "Content-Type": "application/json" }, body: JSON.stringify(body) };
 }
 

@@ -212,8 +212,8 @@ function readResponse(res, attempt) {
   res.on("error", (error) => attempt.fail(error));
   res.on("end", () => {
     const { statusCode, headers } = res;
-    const text = Buffer.concat(chunks).toString();
-    attempt.respond(statusCode, headers["klatch-proof"], headers["klatch-turn"], headers["klatch-cache-check"], text);
+    const body = Buffer.concat(chunks);
+    attempt.respond(statusCode, headers["klatch-proof"], headers["klatch-turn"], headers["klatch-cache-check"], body);
   });
 }
 

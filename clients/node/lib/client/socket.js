@@ -106,8 +106,8 @@ class Socket {
     this.silent = false;
     if (id > this.#read.id) this.#read = position;
     if (this.#window < MAX_WINDOW && performance.now() - position.time < PROMPT_MS) this.#window++;
-    const text = message.toString("utf8", headLength + 1);
-    attempt.respond(status, headers?.["Klatch-Proof"], headers?.["Klatch-Turn"], headers?.["Klatch-Cache-Check"], text);
+    const body = message.subarray(headLength + 1);
+    attempt.respond(status, headers?.["Klatch-Proof"], headers?.["Klatch-Turn"], headers?.["Klatch-Cache-Check"], body);
     if (this.#closing || headers?.Connection === "close") this.close();
     this.#onChange();
   }
