@@ -4,6 +4,7 @@
 
 const assert = require("node:assert/strict");
 const { after, before, describe, test } = require("node:test");
+const { promiseHooks } = require("node:v8");
 const { KlatchStore, MemoryStore } = require("connect-klatch");
 const { KlatchCaches, KlatchError } = require("connect-klatch/cache");
 const { DOWN, counted, gate, never, startProcess, stopClock, until } = require("./cache-process.js");
@@ -441,6 +442,20 @@ describe("under Promise.all", { timeout: 120_000 }, () => {
       assert.deepEqual([p.calls[operation], p.calls.check], [2, undefined]);
     });
   }
+
+  test("invalidating tags while as many writes are in flight takes linear work", async (t) => {
+    const p = await startProcess(t, node, { tags: (value) => [value] });
+    await p.cache.get("first");
+    async function countPromises(size) {
+      let count = 0;
+      const stop = promiseHooks.onInit(() => count++);
+      const writes = range(size).map((key) => p.cache.set(key, key));
+      await Promise.all([...writes, ...range(size).map((tag) => p.cache.invalidateTag(tag))]).finally(stop);
+      return count;
+    }
+    const [few, many] = [await countPromises(200), await countPromises(2_000)];
+    assert.ok(many < 15 * few, `200 tags have made ${few} promises, and 2,000 have made ${many}`);
+  });
 
   test("an invalidation names its caches", async (t) => {
     const p = await startProcess(t, node);

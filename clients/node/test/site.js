@@ -30,7 +30,7 @@ function startNode(...flags) {
     child.on("close", () => reject(new Error(`klatch has exited:\n${log}`)));
     createInterface(child.stderr).on("line", (line) => {
       log += `${line}\n`;
-      if (line.includes("\tready\t")) resolve({ url: `http://${log.match(/"http": "(.+?)"/)[1]}`, stop });
+      if (line.includes("\tready\t")) resolve({ url: `http://${log.match(/"http": "(.+?)"/)[1]}`, stop, child });
     });
   });
 }
