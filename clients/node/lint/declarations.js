@@ -4,7 +4,7 @@
 
 const assert = require("node:assert/strict");
 const path = require("node:path");
-const ts = require("typescript");
+const ts = require("typescript/sync");
 const sessions = require("../lib/index.js");
 const caches = require("../lib/cache/index.js");
 const { Client } = require("../lib/client/client.js");
@@ -12,8 +12,9 @@ const { Client } = require("../lib/client/client.js");
 const FILES = ["index.d.ts", "cache/index.d.ts", "client/types.d.ts"].map((file) =>
   path.join(__dirname, "../lib", file),
 );
-const program = ts.createProgram(FILES, { module: ts.ModuleKind.NodeNext, types: [] });
-const checker = program.getTypeChecker();
+using api = new ts.API();
+const program = api.createProgram(FILES, { module: ts.ModuleKind.NodeNext, types: [] });
+const { checker } = program.getProject();
 const [sessionTypes, cacheTypes, clientTypes] = FILES.map(declarationsIn);
 
 /** Returns the symbols that a .d.ts file exports, by name. */
@@ -62,7 +63,7 @@ function compareOptions(symbol, required, create) {
 }
 
 function ownMembers(symbol) {
-  return [...symbol.members.values()]
+  return [...symbol.getMembers().values()]
     .filter(({ flags }) => flags & (ts.SymbolFlags.Method | ts.SymbolFlags.Property))
     .map(({ name }) => name);
 }

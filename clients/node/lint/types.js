@@ -4,17 +4,16 @@
 //
 // tsc's own `exclude` cannot exempt them, because tsc also checks every file that a checked file requires.
 
-const { readFileSync } = require("node:fs");
+const { globSync, readFileSync } = require("node:fs");
 const path = require("node:path");
-const ts = require("typescript");
+const ts = require("typescript/sync");
 
 const root = path.dirname(__dirname);
 const exempt = readFileSync(`${__dirname}/tsc-exempt.txt`, "utf8").trim().split("\n");
-const files = ts.sys
-  .readDirectory(`${root}/lib`, [".js", ".cjs", ".mjs", ".ts"])
-  .filter((file) => !exempt.includes(path.relative(root, file)));
+const files = globSync("lib/**/*.{js,cjs,mjs,ts}", { cwd: root, exclude: exempt }).map((file) => path.join(root, file));
 
-const program = ts.createProgram(files, {
+using api = new ts.API({ cwd: root });
+const program = api.createProgram(files, {
   allowJs: true,
   checkJs: true,
   strict: true,
@@ -23,6 +22,10 @@ const program = ts.createProgram(files, {
   lib: ["lib.esnext.d.ts"],
   types: ["node"],
 });
-const errors = files.flatMap((file) => ts.getPreEmitDiagnostics(program, program.getSourceFile(file)));
-process.stdout.write(ts.formatDiagnostics(errors, ts.createCompilerHost({})));
+const errors = [
+  ...program.getProgramDiagnostics(),
+  ...program.getGlobalDiagnostics(),
+  ...files.flatMap((file) => [...program.getSyntacticDiagnostics(file), ...program.getSemanticDiagnostics(file)]),
+];
+process.stdout.write(ts.formatDiagnostics(errors, program));
 process.exitCode = errors.length > 0 ? 1 : 0;

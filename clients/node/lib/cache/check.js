@@ -10,7 +10,7 @@ class Check {
   coversUntil = Infinity;
   rides = false; // it is a request's first check, and that request's gets carry it
   ended = false;
-  /** @type {import("./purges.js").Purges | undefined} */
+  /** @type {InstanceType<typeof import("./purges.js").Purges> | undefined} */
   purges; // those that have its reply; undefined if it has failed
   /** @type {number | undefined} */
   epoch;
@@ -41,7 +41,7 @@ class Check {
    * Only the first call counts. Without `purges`, the check has failed.
    *
    * @param {number} coversUntil
-   * @param {import("./purges.js").Purges} [purges]
+   * @param {InstanceType<typeof import("./purges.js").Purges>} [purges]
    * @param {number} [epoch]
    */
   end(coversUntil, purges, epoch) {

@@ -15,7 +15,7 @@ class KeyvStore {
   #namespace;
   #cache;
 
-  /** @param {(options: object) => import("./cache.js").Cache} createCache */
+  /** @param {(options: object) => InstanceType<typeof import("./cache.js").Cache>} createCache */
   constructor(createCache) {
     /** @type {(value: unknown, key: string) => string[]} */
     const tags = (value, key) => [JSON.parse(key)[0]];

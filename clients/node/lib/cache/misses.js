@@ -3,7 +3,7 @@
 const MAX_SCOPES = 32_768; // a request that streams for hours forgets its oldest misses and changes
 
 /**
- * @typedef {import("./check.js").Check} Check
+ * @typedef {InstanceType<typeof import("./check.js").Check>} Check
  * @typedef {{ check: Check, failed: boolean }} Miss `check` is the one that has covered the read
  */
 

@@ -26,7 +26,7 @@ class Writes {
   #latest = new Map(); // the last write of each key that has one in flight, by the key's scope
   /** @type {Promise<unknown>} */
   #all = Promise.resolve(); // resolves when all writes so far have ended
-  /** @type {Batches<Header, Write, string>} */
+  /** @type {InstanceType<typeof Batches<Header, Write, string>>} */
   #batches = new Batches({ calls: MAX_CALLS, items: MAX_KEYS, sizeOf: ({ item }) => sizeOfItem(item) }, (...batch) =>
     this.#send(...batch),
   );
@@ -34,8 +34,8 @@ class Writes {
   /**
    * @param {{ call: Function } | undefined} client without one, all keys are empty, and all writes succeed
    * @param {string} application
-   * @param {import("./checks.js").Checks} checks
-   * @param {import("./owners.js").Owners} owners
+   * @param {InstanceType<typeof import("./checks.js").Checks>} checks
+   * @param {InstanceType<typeof import("./owners.js").Owners>} owners
    */
   constructor(client, application, checks, owners) {
     this.#client = client;

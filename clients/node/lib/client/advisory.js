@@ -9,7 +9,7 @@ const { ATTEMPT_MS } = require("./call.js");
  * The node may delay its response for `wait` milliseconds. Such a call shares the limit of the attempts that wait for
  * a lock, and moves to the next node if its own fails. Any other call has one attempt.
  *
- * @param {import("./cluster.js").Cluster} cluster
+ * @param {InstanceType<typeof import("./cluster.js").Cluster>} cluster
  * @param {{ method: string, path: string, headers: object }} request
  * @param {{ affinity?: string, wait?: number }} options
  */

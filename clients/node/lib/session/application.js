@@ -23,7 +23,7 @@ function encodeApplication(name) {
 /**
  * Returns a view of the client whose calls name the application, so that they reach only its sessions and users.
  *
- * @param {import("../client/client.js").Client} client
+ * @param {InstanceType<typeof import("../client/client.js").Client>} client
  * @param {string} application the result of encodeApplication
  */
 function forApplication(client, application) {
