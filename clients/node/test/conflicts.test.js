@@ -4,7 +4,7 @@
 
 const assert = require("node:assert/strict");
 const { after, before, test } = require("node:test");
-const { RedisStore } = require("connect-redis");
+const { RedisStore } = require("./connect-redis.mjs");
 const {
   copyToNewId,
   inOrder,

@@ -1,7 +1,7 @@
 "use strict";
 
 const { after, before, test } = require("node:test");
-const { RedisStore } = require("connect-redis");
+const { RedisStore } = require("./connect-redis.mjs");
 const { startNode, startRedis, startSite } = require("./site.js");
 
 /**

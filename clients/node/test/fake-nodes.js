@@ -146,10 +146,28 @@ async function connect(t, nodes, options) {
   });
 }
 
-/** Makes setTimeout wait for the returned function, which advances the time. */
+/**
+ * Makes setTimeout wait for the returned function, which advances the time. With the mock timers of node:test,
+ * client.test.js and clusters.test.js hang.
+ */
 function mockTimeouts(t) {
-  t.mock.timers.enable({ apis: ["setTimeout"] });
-  return (ms) => t.mock.timers.tick(ms);
+  const real = { setTimeout, clearTimeout };
+  const pending = new Map();
+  let now = 0;
+  t.mock.method(globalThis, "setTimeout", (callback, ms, ...args) => {
+    const timer = real.setTimeout(() => {});
+    pending.set(timer, { due: now + ms, fire: () => callback(...args) });
+    return timer;
+  });
+  t.mock.method(globalThis, "clearTimeout", (timer) => pending.delete(timer) || real.clearTimeout(timer));
+  return (ms) => {
+    now += ms;
+    for (const [timer, { due, fire }] of pending) {
+      if (due > now) continue;
+      pending.delete(timer);
+      fire();
+    }
+  };
 }
 
 async function until(condition) {

@@ -3,7 +3,7 @@
 // express-session reports a failed save only after the response has started. The store must fail the request anyway.
 
 const assert = require("node:assert/strict");
-const { RedisStore } = require("connect-redis");
+const { RedisStore } = require("./connect-redis.mjs");
 const { test } = require("node:test");
 const { KLATCH, withControl } = require("./controls.js");
 const { inOrder, invoke, login, logout, set, startSite } = require("./site.js");

@@ -7,7 +7,7 @@ const path = require("node:path");
 const { after, before, test } = require("node:test");
 const { inspect } = require("node:util");
 const { KlatchStore, MemoryStore } = require("connect-klatch");
-const { RedisStore } = require("connect-redis");
+const { RedisStore } = require("./connect-redis.mjs");
 const { invoke, login, send, set, startNode, startRedis, startSite } = require("./site.js");
 
 let node;

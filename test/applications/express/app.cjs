@@ -28,7 +28,7 @@ function sessions() {
   const options = { secret: "the same on all instances", resave: false, saveUninitialized: false };
   if (SESSIONS === "memory") return require("express-session")(options);
   if (REDIS_URL || SESSIONS === "sentinel") {
-    const { RedisStore } = require("connect-redis");
+    const { RedisStore } = require("../../../clients/node/test/connect-redis.mjs");
     const client = redisClient();
     client.on("error", console.error).connect();
     const store = new RedisStore({ client, disableTouch: SESSIONS === "no-touch-redis" });

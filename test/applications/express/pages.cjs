@@ -145,7 +145,10 @@ function mountSessions(paths) {
     app.use(paths, store.middleware(options));
     return store;
   }
-  if (SESSIONS === "redis") options.store = new (require("connect-redis").RedisStore)({ client: connectToRedis() });
+  if (SESSIONS === "redis")
+    options.store = new (require("../../../clients/node/test/connect-redis.mjs").RedisStore)({
+      client: connectToRedis(),
+    });
   app.use(paths, require("express-session")(options));
   return undefined;
 }
