@@ -13,7 +13,6 @@ import org.apache.catalina.connector.Response;
 import org.apache.catalina.core.StandardContext;
 import org.apache.catalina.manager.ManagerServlet;
 import org.apache.catalina.session.ManagerBase;
-import org.apache.catalina.startup.HostConfig;
 import org.apache.catalina.startup.Tomcat;
 import org.apache.catalina.valves.CrawlerSessionManagerValve;
 import org.apache.catalina.valves.LoadBalancerDrainingValve;
@@ -61,9 +60,8 @@ final class Deployment implements AutoCloseable {
         });
         Context admin = tomcat.addContext("/manager", null);
         admin.setPrivileged(true);
-        Tomcat.addServlet(admin, "manager", ManagerServlet.class.getName());
+        Tomcat.addServlet(admin, "manager", ManagerWithoutDeployer.class.getName());
         admin.addServletMappingDecoded("/text/*", "manager");
-        tomcat.getHost().addLifecycleListener(new HostConfig()); // the deployer, which recent Tomcats need to reload
         tomcat.start();
         rewrite.setConfiguration("RewriteRule ^/app/rewritten$ /app/locked");
         url = "http://127.0.0.1:" + tomcat.getConnector().getLocalPort();
@@ -73,6 +71,17 @@ final class Deployment implements AutoCloseable {
     public void close() throws LifecycleException {
         tomcat.stop();
         tomcat.destroy();
+    }
+
+    /** Reloads without asking the deployer by JMX, which a test of Spring Boot may have turned off for the whole JVM. */
+    public static final class ManagerWithoutDeployer extends ManagerServlet {
+        @Override
+        protected boolean tryAddServiced(String name) {
+            return true;
+        }
+
+        @Override
+        protected void removeServiced(String name) {}
     }
 
     /** Stands for mod_jk, which marks the requests for a server that is being drained. */
