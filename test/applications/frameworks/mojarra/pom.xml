@@ -9,20 +9,16 @@
   <artifactId>mojarra</artifactId>
   <packaging>war</packaging>
 
-  <properties>
-    <maven.compiler.release>17</maven.compiler.release>
-  </properties>
-
   <dependencies>
     <dependency>
       <groupId>org.glassfish</groupId>
       <artifactId>jakarta.faces</artifactId>
-      <version>4.1.3</version>
+      <version>4.1.24</version>
     </dependency>
     <dependency>
       <groupId>org.jboss.weld.servlet</groupId>
       <artifactId>weld-servlet-shaded</artifactId>
-      <version>6.0.3.Final</version>
+      <version>7.0.1.Final</version>
     </dependency>
   </dependencies>
 </project>

@@ -13,12 +13,12 @@
     <dependency>
       <groupId>org.apache.shiro</groupId>
       <artifactId>shiro-web</artifactId>
-      <version>2.0.5</version>
+      <version>2.2.1</version>
     </dependency>
     <dependency>
       <groupId>commons-logging</groupId>
       <artifactId>commons-logging</artifactId>
-      <version>1.3.5</version>
+      <version>1.4.0</version>
     </dependency>
     <dependency>
       <groupId>javax.servlet</groupId>
@@ -30,12 +30,12 @@
 
   <build>
     <plugins>
-      <!-- This application runs on Tomcat 9. -->
+      <!-- This application runs on Tomcat 9, and so on Shiro 2. -->
       <plugin>
         <artifactId>maven-dependency-plugin</artifactId>
-        <version>3.8.1</version>
+        <version>3.11.0</version>
         <configuration>
-          <artifact>org.apache.tomcat:tomcat:9.0.98:tar.gz</artifact>
+          <artifact>org.apache.tomcat:tomcat:9.0.117:tar.gz</artifact>
         </configuration>
         <executions>
           <execution>

@@ -28,7 +28,7 @@ public class TabServlet extends VaadinServlet {
         label.setText("saved without the attribute that the last click set");
         return;
       }
-      items.add(event.getEventData().getString("item"));
+      items.add(event.getEventData().get("item").asString());
       label.setText(items.toString());
       session.setAttribute(name, label.getText());
     });

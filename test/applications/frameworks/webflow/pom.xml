@@ -13,7 +13,7 @@
     <dependency>
       <groupId>org.springframework.webflow</groupId>
       <artifactId>spring-webflow</artifactId>
-      <version>3.0.0</version>
+      <version>4.0.1</version>
     </dependency>
   </dependencies>
 </project>
