@@ -86,19 +86,16 @@ vet: bin/go.work ## run gofmt and go vet on all Go modules
 	$(WORKSPACE) $(GO) vet -tags e2e,manual,lint work
 	@for module in $(MODULES); do GOWORK=off $(GO) list -C $$module -test -deps -tags e2e,manual,lint ./... >/dev/null || exit 1; done
 
-# make tools installs a binary of the same version, which saves compiling it.
-LINTER := $(or $(wildcard bin/tools/bin/golangci-lint),bin/golangci-lint)
-
 bin/golangci-lint:
 	@echo "Building golangci-lint, which takes a few minutes."
-	@GOBIN=$(CURDIR)/bin $(GO) install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.12.2
+	@GOBIN=$(CURDIR)/bin $(GO) install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.16.0
 
 # Each checkout has its own cache. The linter's cached findings have absolute paths, so those of another checkout would
 # escape the exclusions in .golangci.yml. The last steps type-check for other platforms, and check that the bugs for
 # make mutants still apply.
 .PHONY: lint
-lint: vet $(LINTER) ## run gofmt, go vet and golangci-lint
-	GOLANGCI_LINT_CACHE=$(CURDIR)/bin/lint-cache $(GOENV) $(WORKSPACE) $(LINTER) run $(MODULES:=...)
+lint: vet bin/golangci-lint ## run gofmt, go vet and golangci-lint
+	GOLANGCI_LINT_CACHE=$(CURDIR)/bin/lint-cache $(GOENV) $(WORKSPACE) bin/golangci-lint run $(MODULES:=...)
 	$(WORKSPACE) $(GO) test -tags lint -count=1 -run TestOtherBuildsTypeCheck ./test/module
 	@for fault in {internal/appcache,internal/node,test/lifecycle,test/applications}/testdata/faults/*.patch; do git apply --check "$$fault" || \
 		{ echo "$$fault no longer applies: inject the same bug into the new code, and save it with git diff"; exit 1; }; done
@@ -290,8 +287,8 @@ test-java: build ## run all tests of the Java client, on Tomcat 9, 10.1 and 11 a
 	$(MVN) verify -DexcludedGroups=none -Pjavax $(ARGS)
 
 .PHONY: test-runtimes
-test-runtimes: build ## run the clients' tests on the oldest and newest Node.js, Express, Python, Django and Tomcat (RUN=django: only those)
-	@test -e bin/runtimes/newest/installed || { echo "First run: make tools RUNTIMES=1"; exit 1; }
+test-runtimes: build ## run the clients' tests on the oldest supported Express, Django, Flask, FastAPI and Tomcat (RUN=django: only those)
+	@test -e bin/runtimes/installed || { echo "First run: make tools RUNTIMES=1"; exit 1; }
 	test/runtimes.sh '$(value RUN)'
 
 .PHONY: frameworks

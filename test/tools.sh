@@ -187,18 +187,23 @@ install_django_libraries() {
 	cp $requirements $prefix/installed
 }
 
-# install_runtimes installs one set of versions for test/runtimes.sh. Each list is separated by spaces.
-# shellcheck disable=SC2086
-install_runtimes() { # NAME CONDA_PACKAGES PYPI_PACKAGES NPM_PACKAGES
-	local prefix=$PWD/bin/runtimes/$1 wanted
-	wanted="$* $(cat clients/node/package.json clients/python/requirements-dev.txt)"
+# install_oldest_frameworks installs the oldest supported versions, for test/runtimes.sh.
+install_oldest_frameworks() {
+	local prefix=$PWD/bin/runtimes wanted
+	local pypi=(
+		Django==5.2 asgiref==3.8.1 cachetools==5.3.0 httptools==0.9.0 h11==0.16.0 redis==8.2.1 django-tenants==4.0.1
+		psycopg==3.3.11 channels==4.2.0 gevent==26.9.0 greenlet==3.5.4 opentelemetry-api==1.20.0
+		Flask==3.0.0 Werkzeug==3.0.0 Flask-Login==0.6.3 Flask-Session==0.8.0 Flask-WTF==1.3.0 Flask-SocketIO==5.7.3
+		fastapi==0.115.3 starlette==0.40.0 anyio==4.2.0 httpx==0.27.2
+	)
+	local npm=(express@5.0.0 express4@npm:express@4.17.1 express-session@1.18.1 passport@0.6.0)
+	wanted="${pypi[*]} ${npm[*]} $(cat clients/node/package.json)"
 	[ "$wanted" != "$(cat "$prefix/installed" 2>/dev/null)" ] || return 0
-	rm -rf "$prefix"
-	micromamba create -qy -p "$prefix" -c conda-forge pip $2
-	"$prefix/bin/python" -m pip -q --disable-pip-version-check install $3
+	bin/python/bin/python -m venv --clear "$prefix"
+	"$prefix/bin/python" -m pip -q --disable-pip-version-check install "${pypi[@]}"
 	install_django_tests "$prefix"
 	install -D -m 644 clients/node/package.json "$prefix/checkout/clients/node/package.json"
-	npm_install "$prefix/checkout/clients/node" --legacy-peer-deps --save-dev --save-exact $4
+	npm_install "$prefix/checkout/clients/node" --legacy-peer-deps --save-dev --save-exact "${npm[@]}"
 	echo "$wanted" >"$prefix/installed"
 }
 
@@ -257,14 +262,6 @@ install_opentelemetry() {
 	echo "$wanted" >"$prefix/installed"
 }
 
-# install_linter installs the version of golangci-lint that make lint would otherwise compile.
-install_linter() {
-	if [ ! -x bin/tools/bin/golangci-lint ] && command -v micromamba >/dev/null; then
-		rm -rf bin/tools
-		micromamba create -qy -p "$PWD/bin/tools" -c conda-forge golangci-lint=2.12.2
-	fi
-}
-
 # install_redis_java installs the libraries of make e2e RUN=RedisJava.
 install_redis_java() {
 	rm -rf bin/redis-apps/java
@@ -312,11 +309,8 @@ if [ "$tier" = kubernetes ]; then
 	exit $status
 fi
 if [ "$tier" = runtimes ]; then
-	install_runtimes oldest 'nodejs=20.18.1 python=3.11.0' \
-		'Django==5.2 asgiref==3.8.1 cachetools==5.3.0 httptools==0.6.4 gevent==26.9.0 greenlet==3.2.2 h11==0.16.0 redis==8.2.1 django-tenants==4.0.1 psycopg==3.3.11
-		Flask==3.0.0 Werkzeug==3.0.0 Flask-Login==0.6.3 Flask-Session==0.8.0 Flask-WTF==1.3.0 Flask-SocketIO==5.7.3 channels==4.2.0 fastapi==0.115.3 starlette==0.40.0 anyio==4.2.0 httpx==0.27.2 opentelemetry-api==1.20.0' \
-		'express@5.0.0 express4@npm:express@4.17.1 express-session@1.18.1 passport@0.6.0'
-	install_runtimes newest 'nodejs=26.10.0 python=3.15.1 openjdk=25.0.2' '-r clients/python/requirements-dev.txt' ''
+	install_python
+	install_oldest_frameworks
 	exit $status
 fi
 if [ "$tier" = docs ]; then
@@ -331,7 +325,6 @@ npm_install clients/node
 install_java_servers
 install_spring_session
 install_python
-install_linter
 [ "$tier" != gate ] || exit $status
 
 rm -rf examples/express/node_modules # npm does not notice that the client has other dependencies
@@ -357,7 +350,7 @@ npm_install bin/nextjs next@16.5.3 react@19.3.1 react-dom@19.3.1
 # Debian 12 lacks Helm, MongoDB and actionlint, and only has Compose v1.
 if command -v micromamba >/dev/null; then
 	[ -x bin/tools/bin/actionlint ] ||
-		micromamba install -qy -p "$PWD/bin/tools" -c conda-forge actionlint docker-compose kubernetes-helm
+		micromamba create -qy -p "$PWD/bin/tools" -c conda-forge actionlint docker-compose kubernetes-helm
 	[ -x bin/mongodb/bin/mongod ] || micromamba create -qy -p "$PWD/bin/mongodb" -c conda-forge mongodb
 	[ -x bin/postgres-18/bin/initdb ] || # make test-postgres
 		micromamba create -qy -p "$PWD/bin/postgres-18" -c conda-forge postgresql=18

@@ -38,14 +38,13 @@ jobs:
       - uses: actions/setup-java@v5
         with:
           distribution: temurin
-          java-version: "17"
+          java-version: "25"
           cache: maven
       - uses: actions/setup-node@v5
         with:
-          node-version: "24.16.0" # as in test/tools.sh, since a test measures this version's garbage collector
+          node-version: "26"
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
-      - run: echo "NODE24_BINARY=$(command -v node)" >>"$GITHUB_ENV"
+          python-version: "3.15"
       - run: make tools GATE=1
       - run: make test-clients

@@ -75,8 +75,10 @@ import_host_image golang "$goroot:ro,$modules:ro,$cache:rw" \
 
 # The shops' package managers read what make tools has downloaded.
 downloads=$(realpath bin/shops)
-java=/etc/java-17-openjdk:ro
-start_quickly='ENV JAVA_TOOL_OPTIONS=-XX:TieredStopAtLevel=1'
+java_home=$(realpath "$(command -v java)")
+java_home=${java_home%/bin/java}
+maven_home=$(mvn --version | sed -n 's/^Maven home: //p')
+java="ENV JAVA_HOME=$java_home JAVA_TOOL_OPTIONS=-XX:TieredStopAtLevel=1"
 
 install -D -m 644 /dev/stdin "$root/settings.xml" <<END
 <settings>
@@ -84,18 +86,18 @@ install -D -m 644 /dev/stdin "$root/settings.xml" <<END
   <mirrors><mirror><id>host</id><mirrorOf>*</mirrorOf><url>file://$HOME/.m2/repository</url></mirror></mirrors>
 </settings>
 END
-install -D /dev/stdin "$root/usr/local/bin/mvn" <<'END'
+install -D /dev/stdin "$root/usr/local/bin/mvn" <<END
 #!/bin/sh
-exec /usr/bin/mvn --settings /settings.xml "$@"
+exec $maven_home/bin/mvn --settings /settings.xml "\$@"
 END
-import_host_image maven "$java,/etc/maven:ro,$HOME/.m2/repository:ro" "$start_quickly"
+import_host_image maven "$java_home:ro,$maven_home:ro,$HOME/.m2/repository:ro" "$java"
 
 tomcat=/usr/local/tomcat
 install -d "$root$tomcat/webapps"
 install -d -m 1777 "$root$tomcat"/{logs,temp,work}
 cp -r --no-preserve=mode bin/java/tomcat/{bin,conf,lib} "$root$tomcat"
 chmod +x "$root$tomcat"/bin/*.sh
-import_host_image tomcat "$java" "$start_quickly CATALINA_HOME=$tomcat PATH=$tomcat/bin:/usr/bin" \
+import_host_image tomcat "$java_home:ro" "$java CATALINA_HOME=$tomcat PATH=$tomcat/bin:/usr/bin" \
 	"WORKDIR $tomcat" 'CMD ["catalina.sh", "run"]'
 
 node=$(node --print 'path.resolve(process.execPath, "../..")')

@@ -24,7 +24,7 @@ func (a *attempt) peek(timeout time.Duration) error {
 	return err
 }
 
-// timeOut interrupts a Read. Closing the body would not do so at once: from Go 1.27, net/http first tries to drain it.
+// timeOut interrupts a Read. Closing the body would not do so at once: net/http first tries to drain it.
 func (a *attempt) timeOut() { a.delivery.cancel(os.ErrDeadlineExceeded) }
 
 // Read implements io.Reader.

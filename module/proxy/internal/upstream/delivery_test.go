@@ -3,11 +3,9 @@ package upstream
 import (
 	"crypto/tls"
 	"crypto/x509"
-	"go/build"
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -158,8 +156,8 @@ func TestDoBoundsAttemptsOverHTTP2(t *testing.T) {
 		"go away": func(f *http2.Framer, _ uint32) error { return f.WriteGoAway(0, http2.ErrCodeNo, nil) },
 	} {
 		for method, want := range map[string]int{"GET": 2, "POST": 1} {
-			if name == "reset" && slices.Contains(build.Default.ReleaseTags, "go1.27") {
-				want = 1 // its transport would not resend the request, so that does not count as dropped
+			if name == "reset" {
+				want = 1 // the transport would not resend the request, so that does not count as dropped
 			}
 			synctest.Test(t, func(t *testing.T) {
 				r := newRig(t, "https://example.com")
