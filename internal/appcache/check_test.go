@@ -255,12 +255,13 @@ func TestPositionSurvivesRestartUnlessStoreHasGoneBack(t *testing.T) {
 func TestCarriedCheckUsesOnlyWhatItKnowsToBeComplete(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *testCluster, key string) {
 		from, node := c.begin(0).Position, c.nodes[0]
+		node.store.Inject(fake.Get, fake.Delay(50*time.Millisecond))
 		want := func(when string, wanted bool, scopes int) {
 			t.Helper()
-			reads := c.store.Calls(fake.Get)
+			began := time.Now()
 			got, ok := node.CarriedCheck(tenant, from)
-			if ok != wanted || len(got.Purged) != scopes || c.store.Calls(fake.Get) != reads {
-				t.Errorf("%s: CarriedCheck = %+v, %v, want %v, %d scopes, no read", when, got, ok, wanted, scopes)
+			if ok != wanted || len(got.Purged) != scopes || time.Since(began) > 0 {
+				t.Errorf("%s: CarriedCheck = %+v, %v, want %v, %d scopes, no wait", when, got, ok, wanted, scopes)
 			}
 		}
 		want("at first", true, 0)
@@ -287,6 +288,38 @@ func TestCarriedCheckUsesOnlyWhatItKnowsToBeComplete(t *testing.T) {
 		c.store.Inject(writes, fake.Fail(store.ErrUnavailable))
 		_ = node.Invalidate(t.Context(), tenant, InvalidateRequest{Scopes: []string{key}})
 		want("after a failed invalidation", false, 0)
+	})
+}
+
+// A session's node is usually not the one that gets its application's checks.
+func TestCarriedCheckKeepsUpOnNodeWithoutOtherCalls(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *testCluster, key string) {
+		from, node := c.begin(0).Position, c.nodes[1]
+		page := func() (CheckReply, bool) {
+			synctest.Wait()
+			return node.CarriedCheck(tenant, from)
+		}
+		for range 3 {
+			time.Sleep(time.Hour)
+			page()
+			c.invalidate(0, key)
+			if got, ok := page(); !ok || got.Purged[key] == 0 {
+				t.Errorf("CarriedCheck after an invalidation = %+v, %v, want the key", got, ok)
+			}
+		}
+		time.Sleep(time.Hour)
+		page()
+		if _, ok := page(); !ok {
+			t.Error("got no carried check for the second page after a pause, want one")
+		}
+		reads := node.store.Calls(fake.Get)
+		for range 10 {
+			c.invalidate(0, key)
+			synctest.Wait()
+		}
+		if got := node.store.Calls(fake.Get) - reads; got != 1 {
+			t.Errorf("got %d store reads for ten invalidations without a page, want 1", got)
+		}
 	})
 }
 

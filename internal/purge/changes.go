@@ -58,18 +58,31 @@ func (r *Register) Changes(ctx context.Context, tenant string, q Query) (Changes
 	return t.changes(q), nil
 }
 
-// KnownChanges is like [Register.Changes], but returns false where that would read the store.
+// KnownChanges is like [Register.Changes], but returns false where that would wait for the store. It then reads the
+// store in the background, and so does the next notification. Otherwise a node that is called only for KnownChanges
+// would never be up to date again.
 func (r *Register) KnownChanges(tenant string, q Query) (_ Changes, current bool) {
 	t := r.tenant(tenant)
-	if !r.upToDate(t.view.Load().readAt, r.engine.Now()) {
-		return Changes{}, false
-	}
+	t.polled.Store(true)
+	isFresh := r.upToDate(t.view.Load().readAt, r.engine.Now())
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	if len(t.announced) > 0 {
+	if !isFresh || len(t.announced) > 0 {
+		r.refreshInBackground(t)
 		return Changes{}, false
 	}
 	return t.changes(q), true
+}
+
+// refreshInBackground starts a read of the tenant's record, unless its previous one is still in flight.
+func (r *Register) refreshInBackground(t *tenant) {
+	if t.refreshing.Swap(true) {
+		return
+	}
+	r.tasks.Go(func() {
+		defer t.refreshing.Store(false)
+		_ = r.refresh(r.life, t, r.engine.Now()) // on failure, the next use reads it
+	})
 }
 
 // changes returns the changes up to the highest epoch that this node has seen in the store. The caller holds t.mu.

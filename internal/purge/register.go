@@ -234,6 +234,8 @@ func (r *Register) Apply(item proto.Notification) {
 	r.stats.applied.Add(1)
 	if t.behind(r.opts.MaxGenerations / 8) { // catch up before the store's record is compacted
 		r.tasks.Go(func() { _ = r.refresh(r.life, t, r.engine.Now()) }) // on failure, the next use reads it
+	} else if t.polled.Swap(false) {
+		r.refreshInBackground(t)
 	}
 }
 

@@ -30,6 +30,9 @@ type tenant struct {
 	grace clock.Lease // see Register.AllowStale
 	stale atomic.Bool // AllowStale has been called
 
+	polled     atomic.Bool // KnownChanges has been called since the last notification
+	refreshing atomic.Bool // see Register.refreshInBackground
+
 	mu     sync.RWMutex      // guards the fields below
 	epoch  uint64            // highest epoch seen in the store
 	floor  uint64            // objects with a lower epoch are invalid

@@ -36,7 +36,7 @@ func TestInstallGuideDeploysTheJavaClient(t *testing.T) {
 		</dependency></dependencies></project>`, repository, version))
 	p.sh("mkdir -p src/main/java")
 	p.write("src/main/java/Demo.java", "class Demo { klatch.client.ClientSettings settings; }")
-	p.sh("mvn -q -s settings.xml org.apache.maven.plugins:maven-compiler-plugin:3.14.1:compile")
+	p.sh("mvn -q -s settings.xml org.apache.maven.plugins:maven-compiler-plugin:3.16.0:compile")
 	p.sh("test -f target/classes/Demo.class")
 }
 
