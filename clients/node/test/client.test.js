@@ -160,7 +160,7 @@ testBoth("a dripping response times out", async (t, fakeNode) => {
     tick(5);
     return error;
   });
-  assert.match(error.message, /no response in time/);
+  assert.match(error.cause.message, /no response in time/);
 });
 
 test("a blocked event loop gets to read its sockets before a timeout", async (t) => {

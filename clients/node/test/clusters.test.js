@@ -24,7 +24,10 @@ testBoth("calls fail while ready nodes name two clusters, and for ten seconds mo
   c.probe = readyAs("y-c");
   await round();
   const sent = [a, b, c].map(({ calls }) => calls.length);
-  await assert.rejects(read(), { ...DIFFERENT, message: /x-[ab] .* and y-c .*list the nodes of one store only/ });
+  await assert.rejects(read(), { ...DIFFERENT, message: "klatch: the nodes are in different clusters" });
+  await assert.rejects(read(), ({ cause }) =>
+    /x-[ab] .* and y-c .*list the nodes of one store only/.test(cause.message),
+  );
   await assert.rejects(revoke(client), DIFFERENT);
   assert.deepEqual(
     [a, b, c].map(({ calls }) => calls.length),

@@ -2,6 +2,7 @@
 
 const { setImmediate: nextTurn } = require("node:timers/promises");
 const { inBackground } = require("../client/context.js");
+const { detailsOf } = require("../client/errors.js");
 const { grants } = require("../client/grants.js");
 const { Check } = require("./check.js");
 const { Hits } = require("./hits.js");
@@ -273,7 +274,7 @@ class Checks {
   #logFailure(error) {
     const isFirst = this.#lastFailure === undefined;
     this.#lastFailure = performance.now();
-    const cause = error.message.replace(/^klatch: /, "");
+    const cause = detailsOf(error);
     if (isFirst) this.#client.logger.warn(`klatch: the caches are off, so every read runs its load: ${cause}`);
   }
 

@@ -60,7 +60,8 @@ class Call {
     // The time ran out while the call was waiting for a lock. Report the lock, and not an outage.
     if (this.timedOut && this.#locked && !this.#cause) throw this.#locked;
     const cause = this.#cause ?? (this.#cluster.problems().join("; ") || "no response in time");
-    throw this.#partial ?? new KlatchError(503, "unavailable", `no node is available: ${cause}`);
+    const details = `no node is available: ${cause}`;
+    throw this.#partial ?? new KlatchError(503, "unavailable", "no node is available", { details });
   }
 
   #failsFast(address) {

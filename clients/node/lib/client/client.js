@@ -7,7 +7,7 @@ const { createSecureContext } = require("node:tls");
 const { callAdvisory } = require("./advisory.js");
 const { ATTEMPT_MS, Call } = require("./call.js");
 const { Cluster } = require("./cluster.js");
-const { KlatchError, checkOption, isFailure } = require("./errors.js");
+const { KlatchError, checkOption, detailsOf, isFailure } = require("./errors.js");
 
 // How long a call waits for a session's lock. If a server dies while it holds a lock, that lock expires within this
 // time, so the user's next request is delayed, but does not fail.
@@ -147,7 +147,7 @@ class Client {
   #recordFailure(error) {
     this.#counters.failures++;
     if (this.#lastFailure === undefined) {
-      this.logger.warn(error.message.replace("klatch:", "klatch: calls are failing:"));
+      this.logger.warn(`klatch: calls are failing: ${detailsOf(error)}`);
     }
     this.#lastFailure = performance.now();
     if (error.code === "store-partial") {

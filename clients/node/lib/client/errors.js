@@ -1,21 +1,48 @@
 "use strict";
 
 /**
- * A failed operation on a session or a cache. It has the properties of the package http-errors: Express responds with `status` and
- * `headers`, and NestJS also requires `statusCode` and `expose`.
+ * A failed operation on a session or a cache. It has the properties of the package http-errors: Express responds with
+ * `status` and `headers`, and NestJS also requires `statusCode` and `expose`.
+ *
+ * Some versions of NestJS ignore `expose`, and send `message` to the visitor, as do many error handlers. Others send
+ * the error as JSON. So neither the message nor an enumerable property may have text from a node or from the network,
+ * which can name nodes, addresses, the store and attributes. Pass such text as `details`, which becomes the `cause`.
  */
 class KlatchError extends Error {
   name = "KlatchError";
-  expose = false; // the message is for operators, and can name nodes and attributes
+  expose = false;
+  #problem;
 
-  constructor(status, code, message, problem) {
-    super(`klatch: ${message}`);
+  /**
+   * @param {number} status
+   * @param {string} code
+   * @param {string} message
+   * @param {{ details?: string, problem?: object }} [options] `details` describes the whole failure to an operator
+   */
+  constructor(status, code, message, { details, problem } = {}) {
+    super(`klatch: ${message}`, details ? { cause: new Error(details) } : undefined);
+    if (details) this.stack += `\nCaused by: ${details}`; // Express 4 logs only the stack
     this.status = status;
     this.statusCode = status;
     this.code = code;
-    this.problem = problem; // the node's problem details, if any
     this.headers = status === 503 ? { "Retry-After": "1" } : {};
+    this.#problem = problem;
   }
+
+  /** The node's problem details, if any. */
+  get problem() {
+    return this.#problem;
+  }
+}
+
+/**
+ * Returns an error's description for the log, which must not be sent to a visitor.
+ *
+ * @param {Error} error
+ */
+function detailsOf(error) {
+  const { message } = error instanceof KlatchError && error.cause instanceof Error ? error.cause : error;
+  return message.replace(/^klatch: /, "");
 }
 
 /**
@@ -34,11 +61,13 @@ function problemOf({ status, body }) {
  */
 function errorOf(problem) {
   const { status, code, detail, replaced } = problem;
+  const newError = (visitorStatus, name) =>
+    new KlatchError(visitorStatus, name, `the call has failed with ${name}`, { details: detail, problem });
   if (code === "session-gone" || code === "session-corrupt") {
-    return new KlatchError(409, replaced ? "session-replaced" : "session-gone", detail, problem);
+    return newError(409, replaced ? "session-replaced" : "session-gone");
   }
-  if (status === 409 || code === "conflict") return new KlatchError(409, code, detail, problem);
-  return new KlatchError([423, 429, 503].includes(status) ? 503 : 500, code, detail, problem);
+  if (status === 409 || code === "conflict") return newError(409, code);
+  return newError([423, 429, 503].includes(status) ? 503 : 500, code);
 }
 
 /**
@@ -53,4 +82,4 @@ function checkOption(valid, message) {
   if (!valid) throw new TypeError(`klatch: ${message}`);
 }
 
-module.exports = { KlatchError, checkOption, errorOf, isFailure, problemOf };
+module.exports = { KlatchError, checkOption, detailsOf, errorOf, isFailure, problemOf };

@@ -65,7 +65,8 @@ class ClusterIdentity {
 
   /** Throws while the nodes keep naming different clusters. */
   check() {
-    if (this.mismatch) throw new KlatchError(503, "different-clusters", this.mismatch);
+    if (!this.mismatch) return;
+    throw new KlatchError(503, "different-clusters", "the nodes are in different clusters", { details: this.mismatch });
   }
 
   #forgetOldSightings() {

@@ -14,13 +14,16 @@ export interface ConnectionOptions {
   logger?: { info(message: string): void; warn(message: string): void };
 }
 
-/** A failed operation on a session or a cache. It follows the conventions of the package http-errors. */
+/**
+ * A failed operation on a session or a cache. It follows the conventions of the package http-errors. Its `message`
+ * names no node, address or attribute. Those details are in `cause` and `stack`, which are for your log.
+ */
 export class KlatchError extends Error {
   /** The status for the visitor: 503 for an outage or a busy lock, 409 for another lost race, and otherwise 500. */
   readonly status: number;
   /** The same as `status`. */
   readonly statusCode: number;
-  /** Always false, because the message is for operators. */
+  /** Always false, because the message means nothing to a visitor. */
   readonly expose: boolean;
   /** The headers for the response: `Retry-After` with 503. */
   readonly headers: Record<string, string>;

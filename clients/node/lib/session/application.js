@@ -35,21 +35,9 @@ function forApplication(client, application) {
     /** @type {(method: string, path: string, options?: { headers?: object }) => Promise<any>} */
     call(method, path, options) {
       const headers = { ...options?.headers, "Klatch-Application": application };
-      return client.call(method, path, { ...options, headers }).catch(hideAddresses);
+      return client.call(method, path, { ...options, headers });
     },
   };
-}
-
-/**
- * Throws an error again, without the nodes' addresses in its message. NestJS 10 ignores `expose`, and sends the message
- * to the visitor. The error's `stack`, which is what gets logged, keeps the whole text.
- *
- * @param {Error & { code?: string }} error
- */
-function hideAddresses(error) {
-  if (error.code !== "unavailable") throw error;
-  // V8 builds the stack's text at its first use, so read it before the message changes.
-  throw Object.assign(error, { stack: error.stack, message: "klatch: no node is available" });
 }
 
 module.exports = { encodeApplication, forApplication };
