@@ -13,7 +13,7 @@
 //
 // V8 frees young objects almost for free, but not those that an old object refers to, even a dead one. A single such
 // reference to a request promotes all that belongs to it, up to 13 KB, which then waits for a full collection. Each
-// of the following is enough for that, so code that runs for every request avoids all four.
+// of the following is enough for that, so code that runs for every request avoids all five.
 // test/promotion.test.js fails if one of them returns, though it sees the third only in holdResponse.
 //
 // 1. A WeakMap whose value leads back to its key. The young generation's collector takes all values for live.
@@ -24,6 +24,8 @@
 //    method, and allocates it among the old objects. Declare the function first, and then assign it.
 // 4. An object literal that lives as long as the request. Passport retains all requests until V8 has optimized it, and
 //    V8 concludes for good that the objects of such a literal belong among the old ones. Use a class, or fields.
+// 5. A listener that stays on `req` or `res`. Node.js keeps the listeners in an object literal, to which rule 4
+//    applies. Remove the listener when the response ends.
 
 const { KlatchError } = require("./client/errors.js");
 const { MemoryStore } = require("./session/memory-store.js");

@@ -30,11 +30,28 @@ function watchRequest(req, res, { isCaller, onEnd, onOverdue }) {
   let grace;
 
   function end() {
+    // A listener that stayed on the response would keep the request in memory; see "Garbage collection" in ../index.js.
+    res.off("finish", onFinish);
+    res.off("pipe", onPipe);
+    res.off("newListener", onResponseListener);
     connection.off("close", onClose);
     connection.off("newListener", onNewListener);
     connection.off(HANG_UP, onHangUp);
     clearTimeout(grace);
     onEnd();
+  }
+
+  function onFinish() {
+    if (res.writableEnded) end(); // HTTP/2 also emits "finish" when the browser cancels
+  }
+
+  function onPipe(stream) {
+    source = stream;
+    if (closed) end();
+  }
+
+  function onResponseListener(event) {
+    if (closed && event === "drain") end();
   }
 
   function onClose() {
@@ -69,12 +86,9 @@ function watchRequest(req, res, { isCaller, onEnd, onOverdue }) {
     return destroy.apply(res, args);
   }
   res.destroy = endAndDestroy;
-  res.on("finish", () => res.writableEnded && end()); // HTTP/2 also emits "finish" when the browser cancels
-  res.on("pipe", (stream) => {
-    source = stream;
-    if (closed) end();
-  });
-  res.on("newListener", (event) => closed && event === "drain" && end());
+  res.on("finish", onFinish);
+  res.on("pipe", onPipe);
+  res.on("newListener", onResponseListener);
   connection.on("close", onClose);
   if (socket) {
     watchHangUps(socket);

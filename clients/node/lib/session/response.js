@@ -61,7 +61,8 @@ function holdResponse(res, prepare, onError) {
   let failure = null;
   let onEnd = null; // called at the route's `end`; set only while the route's output is discarded after a failed save
   let source;
-  res.on("pipe", (stream) => (source = stream));
+  const onPipe = (stream) => (source = stream);
+  res.on("pipe", onPipe);
 
   for (const method of OUTPUT_METHODS) {
     if (!res[method]) continue;
@@ -93,7 +94,10 @@ function holdResponse(res, prepare, onError) {
   }
 
   function intercept(method, args) {
-    if (method === "end") ended = true;
+    if (method === "end") {
+      ended = true;
+      res.off("pipe", onPipe); // see "Garbage collection" in ../index.js
+    }
     // Node's own flushHeaders calls writeHead, but may be delayed until the session is saved. So call writeHead now,
     // because later middleware, such as compression, must see writeHead before the first write.
     if (method === "flushHeaders" && !started && !res.headersSent) res.writeHead(res.statusCode);
