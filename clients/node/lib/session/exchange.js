@@ -9,7 +9,7 @@ const { newSession } = require("./id-change.js");
 const { observe } = require("./observer.js");
 const { droppedError, isConflict, isDropped } = require("./races.js");
 const { watchRequest } = require("./request-end.js");
-const { holdResponse, useDictionaryMode } = require("./response.js");
+const { holdResponse } = require("./response.js");
 const { Progress, ResponseState } = require("./states.js");
 const { lifetimeOf } = require("./stored-session.js");
 
@@ -95,7 +95,6 @@ class Exchange {
     this.#initialCookie = session.cookie.toJSON();
     this.#initialAttributes = exists ? attributes : {};
     this.#visit.response = ResponseState.OPEN;
-    useDictionaryMode(this.#res);
     onHeaders(this.#res, () => this.#setCookies(onError));
     return holdResponse(this.#res, (output) => this.#prepareResponse(output), onError);
   }

@@ -257,20 +257,9 @@ function refuseHeader() {
   throw Object.assign(error, { code: "ERR_HTTP_HEADERS_SENT" });
 }
 
-/**
- * Makes V8 keep the response's properties in a dictionary, by deleting one and adding it again. Express has replaced
- * the response's prototype. After that, each added property, such as a wrapper of holdResponse, would create a new
- * hidden class, which took an eighth of a request's CPU time.
- */
-function useDictionaryMode(res) {
-  const { sendDate } = res;
-  delete res.sendDate;
-  res.sendDate = sendDate;
-}
-
 /** Returns the response if there is one and it has not ended, and otherwise undefined. */
 function unlessEnded(res) {
   return res?.writableEnded === false ? res : undefined;
 }
 
-module.exports = { holdResponse, unlessEnded, useDictionaryMode };
+module.exports = { holdResponse, unlessEnded };
