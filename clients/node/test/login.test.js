@@ -42,7 +42,7 @@ test("a user whose name the API refuses can be logged out", async (t) => {
 
 test("a full session names its largest values, and can log in, shrink and log out", async (t) => {
   const site = await startSite(t, node);
-  site.errorHandler = (error, res) => res.status(500).end(error.message);
+  site.errorHandler = (error, res) => res.status(500).end(error.cause.message);
   const browser = site.browser();
   const save = (values) => browser.visit((req, res) => set(values)(req) && res.end());
   let size = 2 ** 22 - 256;
