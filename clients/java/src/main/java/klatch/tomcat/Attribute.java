@@ -112,6 +112,11 @@ final class Attribute {
         return placeholder;
     }
 
+    /** Reports whether klatch stores a {@link #placeholder()} for the attribute. */
+    boolean hasPlaceholder() {
+        return isPlaceholder(stored);
+    }
+
     private static boolean isPlaceholder(Object form) {
         return Revision.tagged(form, LOCAL) != null;
     }

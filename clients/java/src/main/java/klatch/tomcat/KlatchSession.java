@@ -7,7 +7,7 @@ import jakarta.servlet.http.HttpSessionBindingListener;
 import jakarta.servlet.http.HttpSessionEvent;
 import java.io.Serializable;
 import java.security.Principal;
-import java.util.HashMap;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -71,6 +71,8 @@ final class KlatchSession extends StandardSession {
      * has, and whose attribute another server has removed.
      */
     private final Queue<HttpSessionBindingEvent> toUnbind = new ConcurrentLinkedQueue<>();
+    /** The thread that is in {@link #removeLocalValues}, or null. */
+    private volatile Thread unbinder;
 
     KlatchSession(KlatchManager manager, State state) {
         super(manager);
@@ -344,7 +346,14 @@ final class KlatchSession extends StandardSession {
                 // one.
                 old = attribute.value;
             }
-            views.set(name, value, excluded);
+            if (value == null
+                    && Thread.currentThread().equals(unbinder)
+                    && attribute != null
+                    && attribute.hasPlaceholder()) {
+                visibleState().forget(attribute);
+            } else {
+                views.set(name, value, excluded);
+            }
             return old;
         }
     }
@@ -372,20 +381,27 @@ final class KlatchSession extends StandardSession {
         removeLocalValues();
     }
 
+    /**
+     * Unbinds the values that only this JVM has. Other servers must keep their own objects, so {@link #write} does not
+     * record these removals as changes. Undoing them afterwards would be too late: another thread may save the session
+     * while a listener runs, as in {@link #endAccess}.
+     */
     private void removeLocalValues() {
         // Tomcat unbinds in the order of a hash table of the application's names, which differ from the escaped ones.
-        var local = new HashMap<String, Attribute>();
-        select(Attribute::isLocal).forEach(attribute -> local.put(Names.unescape(attribute.name), attribute));
-        local.forEach((name, attribute) -> {
-            try {
-                removeAttributeInternal(name, true);
-            } catch (RuntimeException e) {
-                klatch.getContext().getLogger().error("A listener failed for " + this, e);
+        var names = new HashSet<String>();
+        select(Attribute::isLocal).forEach(attribute -> names.add(Names.unescape(attribute.name)));
+        unbinder = Thread.currentThread();
+        try {
+            for (String name : names) {
+                try {
+                    removeAttributeInternal(name, true);
+                } catch (RuntimeException e) {
+                    klatch.getContext().getLogger().error("A listener failed for " + this, e);
+                }
             }
-            synchronized (lock) {
-                views.state.revert(attribute); // this removal is not saved, so other servers keep their own objects
-            }
-        });
+        } finally {
+            unbinder = null;
+        }
     }
 
     /**

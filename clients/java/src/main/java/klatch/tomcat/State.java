@@ -284,6 +284,11 @@ final class State {
         version = 0;
     }
 
+    /** Drops a value that only this JVM has. The attribute then reads as absent, but has no change to save. */
+    void forget(Attribute attribute) {
+        attributes.replace(attribute.name, attribute, new Attribute(attribute.name, attribute.stored));
+    }
+
     /**
      * Frees memory once no request uses the session. It removes the entries of absent attributes, and forgets which
      * requests have used each attribute.

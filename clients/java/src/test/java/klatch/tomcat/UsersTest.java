@@ -23,6 +23,7 @@ import java.net.http.WebSocket;
 import java.util.Date;
 import java.util.List;
 import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.atomic.AtomicInteger;
@@ -271,6 +272,25 @@ public class UsersTest extends ClusterFixture {
         assertSame(second, browser.get(b, "local helper"));
         restart(b.manager, manager -> {});
         assertEquals(1, second.unbound.get());
+        assertSame(first, browser.get(a, "local helper"));
+    }
+
+    /** Tomcat calls endAccess after it has sent a response, so the call can overlap with the manager's stop. */
+    @Test
+    void requestThatEndsDuringAStopDoesNotRemoveTheObjectsOfOtherServers() throws Exception {
+        var first = new Login();
+        var unbound = new AtomicInteger();
+        browser.set(a, "local helper", first);
+        var session = browser.ask(b, request -> b.manager.findSession(request.getRequestedSessionId()));
+        browser.set(b, "local helper", new HttpSessionBindingListener() {
+            @Override
+            public void valueUnbound(HttpSessionBindingEvent event) {
+                CompletableFuture.runAsync(session::endAccess).join();
+                unbound.incrementAndGet();
+            }
+        });
+        restart(b.manager, manager -> {});
+        assertEquals(1, unbound.get());
         assertSame(first, browser.get(a, "local helper"));
     }
 }
