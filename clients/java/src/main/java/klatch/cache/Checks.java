@@ -243,7 +243,7 @@ final class Checks {
             round.outcome.complete(check);
             round.forReads.endLike(check);
         } catch (RuntimeException e) {
-            fail(round, e.getMessage());
+            fail(round, e instanceof KlatchException failure ? failure.describe() : e.getMessage());
             round.outcome.completeExceptionally(new KlatchException(503, e.getMessage(), e));
         }
     }

@@ -13,6 +13,7 @@ final class Attempts {
     private static final long MIN_BACKOFF_NANOS = TimeUnit.MILLISECONDS.toNanos(50);
     private static final long MAX_BACKOFF_NANOS = TimeUnit.SECONDS.toNanos(1);
     private static final long OPTIONAL_NANOS = TimeUnit.SECONDS.toNanos(5);
+    private static final String NO_NODE = "No klatch node is available";
     private static final String CHECK_PATH = "/v1/application-caches/check";
 
     final long began = System.nanoTime();
@@ -57,7 +58,7 @@ final class Attempts {
                 return reply.isPartialOutage() ? tryAnotherNode(address, reply) : reply;
             }
         } while (mayRetry());
-        throw KlatchException.logged(503, "No klatch node is available. " + lastFailure);
+        throw KlatchException.outage(NO_NODE, NO_NODE + ". " + lastFailure);
     }
 
     /**

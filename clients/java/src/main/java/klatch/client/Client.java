@@ -91,7 +91,7 @@ public class Client implements ClientHealth, AutoCloseable {
         try {
             reply = attempts.run();
         } catch (KlatchException e) {
-            failed(call, attempts, e.getMessage());
+            failed(call, attempts, e.describe());
             throw e;
         }
         if (reply.isPartialOutage()) {
@@ -137,7 +137,7 @@ public class Client implements ClientHealth, AutoCloseable {
         String conflict = clusters.conflict();
         if (conflict != null) {
             failures.increment();
-            throw KlatchException.logged(503, conflict);
+            throw KlatchException.outage("klatch's nodes are in different clusters (different-clusters)", conflict);
         }
     }
 

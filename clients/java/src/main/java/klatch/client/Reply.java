@@ -288,8 +288,11 @@ public final class Reply {
         if (status < 300 || status == 304) {
             return this;
         }
+        if (isUnavailable()) { // the node's detail may name its peers, or the store's servers
+            throw KlatchException.outage("klatch responded " + status, describe());
+        }
         if (isFailure()) {
-            throw KlatchException.logged(isUnavailable() ? 503 : 500, describe());
+            throw KlatchException.logged(500, describe());
         }
         if (warning() != null) {
             throw KlatchException.logged(statusForBrowser(), describe());

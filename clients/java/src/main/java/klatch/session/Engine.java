@@ -60,7 +60,7 @@ public final class Engine {
      * {@link ConflictLog} already report those, without flooding the log with an entry for each request.
      */
     public void report(KlatchException e) {
-        log.write(e.isLogged() ? Level.DEBUG : Level.WARNING, e.getMessage(), e.getCause());
+        log.write(e.isLogged() ? Level.DEBUG : Level.WARNING, e.describe(), e.getCause());
     }
 
     Client client() {

@@ -248,6 +248,17 @@ class ClientTest extends FakeCluster {
     }
 
     @Test
+    void onlyTheLogQuotesWhatANodeSaysOfAnOutage() throws Exception {
+        FakeNode node = node("a");
+        node.handler = request -> new FakeNode.Response(503, Map.of("detail", "db1 is down", "clusterWide", true));
+        connect(node);
+        var e = assertThrows(KlatchException.class, () -> client.send(read()).orThrow());
+        assertEquals(503, e.getStatus());
+        assertFalse(e.getMessage().contains("db1"), e.getMessage());
+        assertTrue(log.toString().contains("db1 is down"), log.toString());
+    }
+
+    @Test
     void errorDoesNotQuoteAPassword() {
         var e = assertThrows(IllegalArgumentException.class, () -> start("http://ann:secret@web1"));
         assertFalse(e.getMessage().contains("secret"), e.getMessage());

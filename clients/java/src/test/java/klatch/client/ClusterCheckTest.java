@@ -69,8 +69,10 @@ class ClusterCheckTest extends FakeCluster {
         var e = assertThrows(KlatchException.class, () -> client.send(revocation()));
         assertEquals(503, e.getStatus());
         for (String part : List.of(first.address(), second.address(), "different-clusters", "one store")) {
-            assertTrue(e.getMessage().contains(part), e.getMessage());
+            assertTrue(e.describe().contains(part), e.describe());
         }
+        assertTrue(e.getMessage().contains("different-clusters"), e.getMessage());
+        assertFalse(e.getMessage().contains("127.0.0.1"), e.getMessage());
         assertThrows(KlatchException.class, () -> client.send(read()));
         assertEquals(0, first.calls.size() + second.calls.size());
         assertFalse(client.isAvailable());

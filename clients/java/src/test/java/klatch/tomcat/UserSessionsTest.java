@@ -53,6 +53,28 @@ class UserSessionsTest extends ClusterFixture {
     }
 
     @Test
+    void tomcatsErrorPageNamesNoNodeInAnOutage() throws Exception {
+        restart(b.manager, manager -> {
+            manager.setNodes(DEAD_NODE);
+            manager.setTimeout(1);
+        });
+        try {
+            String page =
+                    browser.visit(b, (request, response) -> users.list("ann")).body();
+            assertTrue(page.contains("No klatch node is available"), page);
+            assertFalse(page.contains("127.0.0.1"), page);
+            assertTrue(
+                    LOG.stream().anyMatch(line -> line.matches(".*calls are failing: .*127.0.0.1:1\\b.*")),
+                    LOG::toString);
+        } finally {
+            restart(b.manager, manager -> {
+                manager.setNodes(DEAD_NODE + "," + node);
+                manager.setTimeout(60);
+            });
+        }
+    }
+
+    @Test
     void callerStaysLoggedInUnderANewId() throws Exception {
         browser.set(a, "user", "bob");
         Browser thief = browser.copy();
