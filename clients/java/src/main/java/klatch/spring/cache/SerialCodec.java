@@ -4,6 +4,7 @@ import java.io.ByteArrayInputStream;
 import java.io.ByteArrayOutputStream;
 import java.io.IOException;
 import java.io.ObjectOutputStream;
+import java.io.OutputStream;
 import java.util.List;
 import java.util.Objects;
 import klatch.common.Deserializer;
@@ -24,7 +25,7 @@ final class SerialCodec {
 
     byte[] encode(Object value) {
         var bytes = new ByteArrayOutputStream();
-        try (var out = new ObjectOutputStream(bytes)) {
+        try (var out = new CheckedStream(bytes)) {
             out.writeObject(value);
         } catch (IOException e) {
             throw new IllegalArgumentException(
@@ -39,6 +40,24 @@ final class SerialCodec {
             return deserializer.read(in, List.of(NAME)).get(NAME);
         } catch (ClassNotFoundException | RuntimeException | LinkageError | StackOverflowError e) {
             throw new IOException(e);
+        }
+    }
+
+    /** Refuses a value if any object in it would come back without some of its fields. */
+    private static final class CheckedStream extends ObjectOutputStream {
+        CheckedStream(OutputStream out) throws IOException {
+            super(out);
+            enableReplaceObject(true);
+        }
+
+        @Override
+        protected Object replaceObject(Object object) {
+            if (object != null) { // writeReplace may return null
+                LostFields.problemOf(object.getClass()).ifPresent(problem -> {
+                    throw new IllegalArgumentException(problem);
+                });
+            }
+            return object;
         }
     }
 }

@@ -1,11 +1,10 @@
 package klatch.spring.cache;
 
-import java.io.Externalizable;
-import java.io.ObjectOutputStream;
 import java.io.Serializable;
 import java.lang.reflect.Field;
 import java.lang.reflect.Modifier;
 import java.util.HashSet;
+import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
@@ -15,11 +14,11 @@ import org.springframework.core.ReactiveAdapterRegistry;
 import org.springframework.core.ResolvableType;
 import org.springframework.util.ReflectionUtils;
 
-/** Finds the classes that Java's serialization refuses, among the declared types of cached results and their fields. */
+/** Finds the classes that Java's serialization cannot keep, among the declared types of cached results and their fields. */
 final class SerializableTypes {
     /** The results that cannot be cached. */
     final Set<String> certain = new TreeSet<>();
-    /** The fields that are lost, or that cannot be cached unless they are null. */
+    /** The fields that cannot be cached unless they are null, and the abstract classes that rely on a subclass. */
     final Set<String> likely = new TreeSet<>();
 
     /** The types whose fields have been examined. */
@@ -41,50 +40,41 @@ final class SerializableTypes {
         if (type.isArray()) {
             add(place, declared.getComponentType(), problems, depth + 1);
         } else if (!Serializable.class.isAssignableFrom(type) && !Modifier.isAbstract(type.getModifiers())) {
-            String advice = type.getName().startsWith("org.springframework.")
-                    ? "Cache its content instead" // such as the body of a ResponseEntity
-                    : "Make it so, even if only its subclasses are cached, or add a CacheSerializer bean";
-            problems.add(place + type.getName() + ", which is not Serializable. " + advice);
+            problems.add(place + type.getName() + ", which is not Serializable. " + adviceFor(type));
         } else if (type.isInterface() || type.getName().startsWith("java.")) {
             add(place, declared.as(Iterable.class).getGeneric(0), problems, depth + 1);
             add(place, declared.as(Map.class).getGeneric(0), problems, depth + 1);
             add(place, declared.as(Map.class).getGeneric(1), problems, depth + 1);
-        } else if (hasStandardForm(type) && seen.add(declared.toString())) {
-            ReflectionUtils.doWithFields(type, field -> addLost(type, field), SerializableTypes::isState);
-            ReflectionUtils.doWithFields(
-                    type,
-                    field -> add(placeOf(field), ResolvableType.forField(field, declared), likely, depth + 1),
-                    SerializableTypes::isWritten);
+        } else if (!LostFields.writesItself(type)) {
+            // The subclasses of an abstract class may write what it loses.
+            Set<String> losses = Modifier.isAbstract(type.getModifiers()) ? likely : problems;
+            LostFields.problemOf(type).ifPresent(loss -> losses.add(place + type.getSimpleName() + ". " + loss));
+            if (seen.add(declared.toString())) {
+                ReflectionUtils.doWithFields(
+                        type,
+                        field -> add(placeOf(field), ResolvableType.forField(field, declared), likely, depth + 1),
+                        SerializableTypes::isWritten);
+            }
         }
     }
 
-    /** Java silently skips the fields of a superclass that is not Serializable, such as the ID in an entity's base. */
-    private void addLost(Class<?> type, Field field) {
-        Class<?> base = field.getDeclaringClass();
-        if (Serializable.class.isAssignableFrom(type)
-                && !isWritten(field)
-                && !base.getName().startsWith("java.")) {
-            likely.add("a cached " + type.getName() + " loses the fields of " + base.getName()
-                    + ", which is not Serializable");
+    private static String adviceFor(Class<?> type) {
+        if (type.getName().startsWith("org.springframework.")) {
+            return "Cache its content instead"; // such as the body of a ResponseEntity
         }
+        List<String> bases = LostFields.superclassesOf(type);
+        if (bases.isEmpty()) {
+            return "Make it so, even if only its subclasses are cached, or add a CacheSerializer bean";
+        }
+        return "Make it so, and also its superclasses with fields, " + String.join(" and ", bases)
+                + ", or add a CacheSerializer bean";
     }
 
     private static String placeOf(Field field) {
         return "the cached field " + field.getDeclaringClass().getName() + "." + field.getName() + " holds ";
     }
 
-    private static boolean hasStandardForm(Class<?> type) {
-        return !Enum.class.isAssignableFrom(type)
-                && !Externalizable.class.isAssignableFrom(type)
-                && ReflectionUtils.findMethod(type, "writeReplace") == null
-                && ReflectionUtils.findMethod(type, "writeObject", ObjectOutputStream.class) == null;
-    }
-
     private static boolean isWritten(Field field) {
-        return isState(field) && Serializable.class.isAssignableFrom(field.getDeclaringClass());
-    }
-
-    private static boolean isState(Field field) {
-        return !Modifier.isStatic(field.getModifiers()) && !Modifier.isTransient(field.getModifiers());
+        return LostFields.isState(field) && Serializable.class.isAssignableFrom(field.getDeclaringClass());
     }
 }
