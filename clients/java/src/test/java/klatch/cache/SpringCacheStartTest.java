@@ -1,9 +1,11 @@
 package klatch.cache;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertNotNull;
+import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -21,6 +23,7 @@ import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.function.Function;
 import java.util.logging.Logger;
 import klatch.spring.KlatchAutoConfiguration;
+import klatch.spring.cache.CacheSerializer;
 import klatch.spring.cache.KlatchCacheAutoConfiguration;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
@@ -40,6 +43,7 @@ import org.springframework.cache.annotation.EnableCaching;
 import org.springframework.cache.concurrent.ConcurrentMapCacheManager;
 import org.springframework.cache.interceptor.CacheResolver;
 import org.springframework.cache.interceptor.SimpleCacheResolver;
+import org.springframework.cache.interceptor.SimpleKey;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Import;
 import org.springframework.context.annotation.Primary;
@@ -267,6 +271,109 @@ class SpringCacheStartTest extends SpringCacheFixture {
                 "Post.note holds " + Note.class.getName(),
                 "Mistakes.title names the cacheManager \"removed\"");
         assertFalse(report.contains("Thread"), report);
+    }
+
+    static class Named extends Entity {
+        String name;
+    }
+
+    static class Visitor extends Named {}
+
+    static class User extends Named implements Serializable {}
+
+    static class Team implements Serializable {
+        User owner;
+    }
+
+    static class Visitors {
+        @Cacheable("visitors")
+        public Visitor find() {
+            return new Visitor();
+        }
+    }
+
+    static class Teams {
+        @Cacheable("teams")
+        public Team team() {
+            return new Team();
+        }
+    }
+
+    static class Users extends Teams {
+        @Cacheable("users")
+        public List<User> all() {
+            var user = new User();
+            user.name = "Ann";
+            return List.of(user);
+        }
+    }
+
+    @Test
+    void classThatIsNotSerializableIsReportedWithItsSuperclasses() {
+        assertContains(
+                failureOf(Visitors.class),
+                "Visitor, which is not Serializable",
+                Named.class.getName() + " [name] and " + Entity.class.getName() + " [id]");
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void resultThatWouldLoseFieldsStopsTheStart(boolean hasNode) {
+        assertContains(
+                failureOf(Users.class, "klatch.enabled=" + hasNode),
+                "Users.all caches User",
+                "loses the fields of " + Named.class.getName() + " [name] and " + Entity.class.getName() + " [id]",
+                "Make each one Serializable");
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void valueThatWouldLoseFieldsIsNotStored(boolean hasNode) {
+        try (var server = start(Teams.class, NO_WEB, "klatch.enabled=" + hasNode)) {
+            assertContains(lines, "Team.owner holds User", "loses the fields of " + Named.class.getName());
+            Cache cache = server.getBean(CacheManager.class).getCache("teams");
+            var team = new Team();
+            cache.put("without owner", team);
+            team.owner = new User();
+            for (Object value : List.of(team.owner, team, Map.of("users", new User[] {team.owner}))) {
+                var put = assertThrows(IllegalArgumentException.class, () -> cache.put("lost", value));
+                assertContains(put.getMessage(), Named.class.getName(), "Make each one Serializable");
+                var load = assertThrows(RuntimeException.class, () -> cache.get("lost", () -> value));
+                assertContains(load.getMessage(), Named.class.getName());
+                assertNull(cache.get("lost"));
+            }
+        }
+    }
+
+    @Import(Users.class)
+    static class OwnFormat {
+        @Bean
+        CacheSerializer serializer() {
+            return CacheSerializer.of(
+                    users -> ((User) ((List<?>) users).get(0)).name.getBytes(UTF_8), bytes -> new String(bytes, UTF_8));
+        }
+    }
+
+    @Test
+    void serializerNeedsNoSerializableSuperclass() {
+        try (var server = start(OwnFormat.class, NO_WEB)) {
+            server.getBean(Users.class).all();
+            Cache cache = server.getBean(CacheManager.class).getCache("users");
+            assertEquals("Ann", cache.get(SimpleKey.EMPTY, String.class));
+            assertEquals(
+                    List.of(),
+                    lines.stream().filter(line -> line.contains("loses")).toList());
+        }
+    }
+
+    @Test
+    void cacheThatAPropertyTurnsOffIsLogged() {
+        start(Prices.class, NO_WEB, "klatch.cache.enabled=false", "spring.cache.type=none")
+                .close();
+        assertEquals(List.of(), lines);
+        start(Prices.class, NO_WEB, "spring.cache.type=none").close();
+        assertEquals(1, lines.size(), lines.toString());
+        assertContains(lines, "the cache is off, because spring.cache.type is none");
     }
 
     @Test

@@ -33,6 +33,9 @@ final class CacheConfiguration implements ImportSelector {
             Assert.state(
                     names.isEmpty() || settings.text("klatch.cache.enabled") != null,
                     "klatch.cache.enabled is not set, so " + names + " would be ignored");
+            if (Boolean.TRUE.equals(settings.value("klatch.cache.enabled", Boolean.class))) {
+                StartCheck.report("the cache is off, because spring.cache.type is none. Remove that property to cache");
+            }
             return new String[0];
         }
         boolean hasNoNode = settings.isOff("klatch.enabled") || settings.isInMemory();

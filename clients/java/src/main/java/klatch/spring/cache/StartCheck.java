@@ -221,7 +221,7 @@ final class StartCheck implements SmartInitializingSingleton {
         }
     }
 
-    private static void report(String message) {
+    static void report(String message) {
         System.getLogger("klatch.spring.cache").log(Level.WARNING, "klatch: " + message);
     }
 
