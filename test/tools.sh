@@ -329,19 +329,19 @@ install_python
 
 rm -rf examples/express/node_modules # npm does not notice that the client has other dependencies
 npm_install examples/express
-npm_install bin/openapi @redocly/cli@2.83.0 openapi-typescript@7.13.0 openapi-fetch@0.17.0 typescript@5.9.3
+npm_install bin/openapi @redocly/cli@2.101.1 openapi-typescript@7.13.0 openapi-fetch@0.17.0 typescript@5.9.3
 npm_install bin/pouchdb pouchdb-server@4 # a CouchDB-compatible server
 fetch_java_quick_start
 fetch_shop_libraries
 install_opentelemetry
 install_django_libraries
 npm_install bin/keyv @keyv/redis@5.1.6 @redis/client@5.12.5 keyv@5.6.0
-npm_install bin/keyv-libraries --legacy-peer-deps keyv@5.6.0 keyv6@npm:keyv@6.2.0 @keyv/redis@5.1.6 @keyv/test-suite@2.1.2 \
-	expect@30.5.2 cache-manager@7.2.9 @nestjs/cache-manager@12.0.5 @nestjs/{common,core,platform-express}@11.2.16 \
+npm_install bin/keyv-libraries --legacy-peer-deps keyv@5.6.0 keyv6@npm:keyv@6.3.0 @keyv/redis@5.1.6 @keyv/test-suite@2.1.2 \
+	expect@30.5.2 cache-manager@7.2.12 @nestjs/cache-manager@12.0.6 @nestjs/{common,core,platform-express}@12.9.0 \
 	reflect-metadata@0.2.2 rxjs@7.8.2
 npm_install bin/old-stores express-session@1.19.0 connect-mongo@6.0.0 mongodb@7.10.1 connect-pg-simple@10.0.0 pg@8.23.1 \
 	session-file-store@1.5.0
-npm_install bin/oauth oidc-provider@8.8.1 # version 9 needs Node.js 22
+npm_install bin/oauth oidc-provider@9.17.0
 npm_install bin/conformance http-cache-tests@0.4.5
 install -d bin/redis-apps && cp test/redis/apps/package.json bin/redis-apps
 npm_install bin/redis-apps --legacy-peer-deps
