@@ -81,6 +81,55 @@ func TestLogCombinesFrames(t *testing.T) {
 	}
 }
 
+// memoryFile is a file of a fixed size that can only be written.
+type memoryFile struct {
+	vfs.File
+	data [64 << 10]byte
+}
+
+func (f *memoryFile) WriteAt(p []byte, offset int64) (int, error) {
+	return copy(f.data[offset:], p), nil
+}
+
+// The order of SQLite's writes is not documented, and differs between its versions.
+func TestLogKeepsWritesInAnyOrder(t *testing.T) {
+	const pageSize, frames = 512, 20
+	for seed := range uint64(500) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		var got, want memoryFile
+		log := &logFile{File: &got}
+		write := func(p []byte, offset int) {
+			_, _ = want.WriteAt(p, int64(offset))
+			if _, err := log.WriteAt(p, int64(offset)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		_ = log.commit(func() error {
+			for frame := range frames {
+				header, page := randomValue(byte(frame), frameHeader), randomValue(byte(frame+frames), pageSize)
+				if frame < frames-1 {
+					clear(header[4:8])
+				}
+				if frame > 0 && random.IntN(4) == 0 {
+					write(page, random.IntN(frame)*(frameHeader+pageSize)+frameHeader)
+				}
+				offset := frame * (frameHeader + pageSize)
+				if random.IntN(4) == 0 {
+					write(header, offset)
+					write(page, offset+frameHeader)
+				} else {
+					write(page, offset+frameHeader)
+					write(header, offset)
+				}
+			}
+			return nil
+		})
+		if got.data != want.data {
+			t.Fatalf("seed %d: the file differs from one that gets each write at once", seed)
+		}
+	}
+}
+
 // A commit whose frames are not all written is not applied, and does not corrupt the commits of other processes.
 func TestLogWriteFails(t *testing.T) {
 	for failAt := 1; failAt <= 3; failAt++ {
