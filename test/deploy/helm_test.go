@@ -458,12 +458,14 @@ extraVolumeMounts: [{name: key, mountPath: /key}]
 `).nodes.Spec.Template.Spec
 	node := pod.Containers[0]
 	wantAll(t, &pod, map[string]bool{
-		"nodeSelector":      pod.NodeSelector["disk"] == "ssd",
-		"tolerations":       len(pod.Tolerations) == 1,
-		"affinity":          pod.Affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution != nil,
-		"extraEnv":          slices.Contains(node.Env, core.EnvVar{Name: "GOGC", Value: "200"}),
-		"extraVolumes":      slices.ContainsFunc(pod.Volumes, func(v core.Volume) bool { return v.Name == "key" }),
-		"extraVolumeMounts": slices.Contains(node.VolumeMounts, core.VolumeMount{Name: "key", MountPath: "/key"}),
+		"nodeSelector": pod.NodeSelector["disk"] == "ssd",
+		"tolerations":  len(pod.Tolerations) == 1,
+		"affinity":     pod.Affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution != nil,
+		"extraEnv":     slices.Contains(node.Env, core.EnvVar{Name: "GOGC", Value: "200"}),
+		"extraVolumes": slices.ContainsFunc(pod.Volumes, func(v core.Volume) bool { return v.Name == "key" }),
+		"extraVolumeMounts": slices.ContainsFunc(node.VolumeMounts, func(m core.VolumeMount) bool {
+			return m.Name == "key" && m.MountPath == "/key"
+		}),
 	})
 }
 
