@@ -133,7 +133,7 @@ func withSockets(sockets *socket.Server, next http.Handler) http.HandlerFunc {
 			Recheck:   func(*http.Request) (int, bool) { return math.MaxInt, true }, // the node decides
 			Inherited: []string{"Authorization", "Klatch-Member"},
 			Settable: []string{
-				"Content-Type", "Idempotency-Key", "Prefer", "Klatch-Application", "Klatch-Remember",
+				"Accept", "Content-Type", "Idempotency-Key", "Prefer", "Klatch-Application", "Klatch-Remember",
 				"Klatch-After", "Klatch-Lock", "Klatch-Proof", "Klatch-Session", "Klatch-Weak-Session",
 				"Klatch-Action", "Klatch-Turn", "Klatch-Cache-Check",
 			},

@@ -192,6 +192,7 @@ describe("a set after a miss", { timeout: 60_000 }, () => {
       for (const [steps, want] of [
         [[miss], "value"],
         [[miss, foreign], undefined],
+        [[miss, foreign, () => a.cache.set("k", "old"), miss], undefined],
         [[miss, own], "value"],
         [[() => a.cache.get("other"), own, miss], "value"],
         [[miss, own, () => a.cache.get("other"), foreign], undefined],

@@ -123,7 +123,9 @@ class Caller:
         try:
             return send(self.table, request, write)
         finally:
-            self._note_written(request, (item["key"] for item in write.items.values()))
+            # A set after a miss may be an old load that was dropped. The next one can have the same old parts.
+            if not write.quiet:
+                self._note_written(request, (item["key"] for item in write.items.values()))
 
     def invalidate(self, request: Request, scopes: Sequence[str]) -> None:
         try:

@@ -166,6 +166,17 @@ class BackendTests(Processes, SimpleTestCase):
             self.assertEqual(self.everywhere("x"), [None, None])
         self.assertEqual(self.everywhere("x"), [None, None])
 
+    def test_own_dropped_set_does_not_let_the_next_load_store_an_old_value(self):
+        for load in (lambda y: self.a.get("x") or self.a.set("x", y), lambda y: self.a.get_or_set("x", lambda: y)):
+            self.a.set("y", "old")
+            with request():
+                y = self.a.get("y")
+                self.assertIsNone(self.a.get("x"))
+                in_request(self.b.delete_many, ["x", "y"]).result()
+                self.a.set("x", y)
+                load(y)
+            self.assertEqual(self.everywhere("x"), [None, None])
+
     def test_slow_load_is_not_stored_after_its_invalidation(self):
         for key, context in enumerate((request, contextlib.nullcontext)):
             with context():

@@ -12,7 +12,7 @@ import java.util.concurrent.TimeUnit;
 
 /** The checks of one web request, or of one call outside a request. It is thread-safe. */
 public final class Request {
-    private static final int MAX_WRITTEN = 1_024;
+    private static final int MAX_DELETED = 1_024;
     private static final int MAX_MISSES = 10_000;
     private static final int MAX_UNKEPT = 1_024;
     private static final long MAX_UNKEPT_BYTES = 16 << 20;
@@ -27,8 +27,8 @@ public final class Request {
     /** The latest check, which may not have its response yet. It is null if the next read needs a new one. */
     volatile Check latest;
 
-    /** The scopes that the request has invalidated or written. If one is missing, a later set only loses its value. */
-    private final Set<String> written = new HashSet<>();
+    /** The scopes that the request has invalidated or deleted. If one is missing, a later set only loses its value. */
+    private final Set<String> deleted = new HashSet<>();
     /** For the scopes of each key that the request has missed and not written since, what {@link #takeMiss} returns. */
     private final Map<List<String>, Check> misses = new LinkedHashMap<>();
 
@@ -150,7 +150,7 @@ public final class Request {
     /** Notes a miss. "scopes" are those of the cache and the key. */
     synchronized void missed(List<String> scopes, boolean hasFailed) {
         // Neither the request's own deletion nor that of a lock's last holder must drop what it loads afterwards.
-        boolean isOwn = hasLocked || scopes.stream().anyMatch(written::contains);
+        boolean isOwn = hasLocked || scopes.stream().anyMatch(deleted::contains);
         Check since = latest != null && isOwn ? latest : first;
         if (hasFailed) {
             misses.put(scopes, new Check());
@@ -176,19 +176,19 @@ public final class Request {
     /** Notes a write of some keys of a cache. {@link #afterChange} gets the last two arguments. */
     synchronized void wrote(String cacheScope, Collection<String> keyScopes, Check check, int renewalsAtCall) {
         keyScopes.forEach(scope -> misses.remove(List.of(cacheScope, scope)));
-        addWritten(keyScopes);
         afterChange(check, renewalsAtCall);
     }
 
     synchronized void cleared(String cacheScope, Check check, int renewalsAtCall) {
         misses.keySet().removeIf(scopes -> scopes.contains(cacheScope));
-        addWritten(List.of(cacheScope));
+        deleted(List.of(cacheScope));
         afterChange(check, renewalsAtCall);
     }
 
-    private void addWritten(Collection<String> scopes) {
-        if (written.size() + scopes.size() <= MAX_WRITTEN) {
-            written.addAll(scopes);
+    /** Notes the request's own deletion. Its sets do not count: after a dropped one, the next may be just as old. */
+    synchronized void deleted(Collection<String> scopes) {
+        if (deleted.size() + scopes.size() <= MAX_DELETED) {
+            deleted.addAll(scopes);
         }
     }
 }

@@ -95,6 +95,9 @@ final class Writes {
                     if (error != null) {
                         checks.expire();
                     }
+                    if (op == Op.DELETE || op == Op.DELETE_LOADED) {
+                        request.deleted(scopes);
+                    }
                     request.wrote(cache.scopes.all, scopes, error == null ? checkOf(results) : null, renewals);
                 })
                 .thenApply(Writes::takeEffects);

@@ -480,6 +480,7 @@ class SharedCacheTest extends SharedCacheFixture {
         Request overtaken = a.miss(new Request(), "k");
         b.invalidate("k");
         assertFalse(a.cache.set(overtaken, "k", a.encode("old")).join());
+        assertFalse(a.cache.set(a.miss(overtaken, "k"), "k", a.encode("old")).join());
         assertFalse(b.peek(new Request(), "k").isHit());
 
         Request last = a.miss(new Request(), "k");
