@@ -75,7 +75,7 @@ func TestSessionConditionRejectsSecondWriter(t *testing.T) {
 
 func TestSessionStrictModeRejectsConflictingWrite(t *testing.T) {
 	onBothStores(t, func(t *testing.T, store string) {
-		cluster := startNodesOn(t, 2, store, "--session.conflict", "strict")
+		cluster := startNodesOn(t, 2, store, "--session.conflict", "strict", "--session.turns", "off")
 		_, created := cluster[0].create(`{"x":0}`)
 		cookie := "Cookie: klatch=" + created.session.Secret
 		var conflicts, saved atomic.Int64

@@ -111,10 +111,10 @@ func TestSessionTimeoutsHoldOnAllNodes(t *testing.T) {
 }
 
 // A client logs in while nine of its requests are in flight. The session ID is rotated, and none of their writes may be
-// lost.
+// lost. A new request with the old ID finds nothing.
 func TestSessionRotationUnderLoadLosesNoWrite(t *testing.T) {
 	onBothStores(t, func(t *testing.T, store string) {
-		cluster := startNodesOn(t, 3, store)
+		cluster := startNodesOn(t, 3, store, "--session.turns", "off") // so that the nine overlap
 		path, created := cluster[0].create(`{"x":"0"}`)
 		cookie := "Cookie: klatch=" + created.session.Secret + "~" + created.session.Version + ".n1"
 		loads := func() (sum int) {
@@ -146,8 +146,8 @@ func TestSessionRotationUnderLoadLosesNoWrite(t *testing.T) {
 		}
 		newSecret, _, _ := strings.Cut(next.cookie, "~")
 		for _, n := range cluster {
-			got := n.do(http.MethodGet, path, "", ok)
-			if got.attribute("x") != `"0"` || strings.Contains(string(got.body), next.session.ID) ||
+			got := n.do(http.MethodGet, path, "", []int{http.StatusNotFound})
+			if len(got.session.Attributes) > 0 || strings.Contains(string(got.body), next.session.ID) ||
 				strings.Contains(string(got.body), newSecret) {
 				t.Errorf("%s shows %s for the old id", n.Name, got.body)
 			}
@@ -162,15 +162,6 @@ func TestSessionRotationUnderLoadLosesNoWrite(t *testing.T) {
 				}
 			}
 		}
-		testcluster.Eventually(t, func() error {
-			for _, n := range cluster {
-				got := n.do(http.MethodGet, path, "", []int{http.StatusOK, http.StatusNotFound})
-				if got.status == http.StatusOK {
-					return fmt.Errorf("%s still knows the old id", n.Name)
-				}
-			}
-			return nil
-		})
 	})
 }
 
