@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"klatch/cluster"
+	"klatch/internal/clock"
 	"klatch/proto"
 )
 
@@ -23,6 +24,8 @@ import (
 const (
 	// handoverTimeout bounds the handover of a joining or leaving node.
 	handoverTimeout = 5 * time.Second
+	// memberPollInterval is how often an old owner looks for a new one among the members.
+	memberPollInterval = 10 * time.Millisecond
 	// maxPageBytes limits a page, unless it has only one entry.
 	maxPageBytes = 512 << 10
 )
@@ -204,6 +207,9 @@ func (s *Service) servePull(ctx context.Context, c pullCall) (page, error) {
 	if err := cluster.Detach(ctx); err != nil {
 		return page{}, err
 	}
+	if err := s.awaitMember(ctx, c.To); err != nil {
+		return page{}, err
+	}
 	t := s.moves.transferTo(c.To)
 	isFirst := t == nil || t.pull != c.Pull
 	if isFirst {
@@ -229,6 +235,19 @@ func (s *Service) servePull(ctx context.Context, c pullCall) (page, error) {
 		return page{}, fmt.Errorf("page %d is requested after %d pages", c.Page, t.sent)
 	}
 	return t.last, nil
+}
+
+// awaitMember waits until gossip shows a node that is about to take keys. A node that has just started can call this
+// one sooner. This node could not pass any call on to it then, and would serve the keys without their entries.
+func (s *Service) awaitMember(ctx context.Context, node proto.Sender) error {
+	ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
+	defer cancel()
+	for !slices.ContainsFunc(s.members(), func(m cluster.Member) bool { return senderOf(m) == node && canOwn(m) }) {
+		if err := clock.Sleep(ctx, memberPollInterval); err != nil {
+			return fmt.Errorf("%s is no member yet: %w", node.Node, err)
+		}
+	}
+	return nil
 }
 
 // eachConcurrently calls f for all elements at once, and returns its result for each.

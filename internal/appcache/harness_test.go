@@ -49,6 +49,7 @@ type testNode struct {
 	stop    func()
 	states  []stateChange
 	stopped bool
+	known   time.Time // from then on, the other nodes list it as a member
 }
 
 // stateChange is a node's state, which the other nodes see from a time on.
@@ -116,9 +117,12 @@ func (c *testCluster) add() *testNode {
 	return n
 }
 
-// join adds a node, as a real one starts. The others learn after lag that it is ready.
+// join adds a node, as a real one starts. The others learn after lag that it exists, and after another that it is ready.
 func (c *testCluster) join(lag time.Duration) *testNode {
 	n := c.add()
+	c.mu.Lock()
+	n.known = time.Now().Add(lag)
+	c.mu.Unlock()
 	if err := n.Join(c.t.Context()); err != nil {
 		c.t.Log(err)
 	}
@@ -229,6 +233,9 @@ func (n *testNode) Members() (members []cluster.Member) {
 	defer n.c.mu.Unlock()
 	now, fault := time.Now(), n.c.fault
 	for _, peer := range n.c.nodes[n.c.forgotten:] {
+		if peer != n && now.Before(peer.known) {
+			continue
+		}
 		m := cluster.Member{
 			Name: peer.opts.Self.Node, Incarnation: peer.opts.Self.Incarnation,
 			Meta:  proto.NodeMeta{HTTP: "address", StoreID: n.c.storeID},
