@@ -24,7 +24,7 @@ import (
 const (
 	// handoverTimeout bounds the handover of a joining or leaving node.
 	handoverTimeout = 5 * time.Second
-	// memberPollInterval is how often an old owner looks for a new one among the members.
+	// memberPollInterval is how often a call looks at the members, while it waits for them to change.
 	memberPollInterval = 10 * time.Millisecond
 	// maxPageBytes limits a page, unless it has only one entry.
 	maxPageBytes = 512 << 10
@@ -73,9 +73,10 @@ type transfer struct {
 	last page       // for a repeated call
 }
 
-// Join takes over this node's keys from the other nodes. Call it before the node becomes ready. If it fails, their
-// values are lost, as in a crash of their owner.
+// Join takes over this node's keys from the other nodes. Call it once the node knows those, and before it becomes
+// ready. If it fails, their values are lost, as in a crash of their owner.
 func (s *Service) Join(ctx context.Context) error {
+	s.moves.joining.Store(true)
 	ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
 	defer cancel()
 	// Nodes that join at the same time can get each other's keys. So this node also pulls from those that have
@@ -242,9 +243,25 @@ func (s *Service) servePull(ctx context.Context, c pullCall) (page, error) {
 func (s *Service) awaitMember(ctx context.Context, node proto.Sender) error {
 	ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
 	defer cancel()
-	for !slices.ContainsFunc(s.members(), func(m cluster.Member) bool { return senderOf(m) == node && canOwn(m) }) {
+	isNode := func(m cluster.Member) bool { return senderOf(m) == node && canOwn(m) }
+	if err := poll(ctx, func() bool { return slices.ContainsFunc(s.members(), isNode) }); err != nil {
+		return fmt.Errorf("%s is no member yet: %w", node.Node, err)
+	}
+	return nil
+}
+
+// awaitPeers waits until this node knows who owns the keys. A client can call a restarted node before that has found
+// its peers. The node would then take all keys for its own, and so for empty.
+func (s *Service) awaitPeers(ctx context.Context) error {
+	hasStarted := func(m cluster.Member) bool { return m.Name == s.opts.Self.Node && m.Meta.State != proto.Joining }
+	return poll(ctx, func() bool { return s.moves.joining.Load() || slices.ContainsFunc(s.members(), hasStarted) })
+}
+
+// poll waits until a condition on the members holds.
+func poll(ctx context.Context, holds func() bool) error {
+	for !holds() {
 		if err := clock.Sleep(ctx, memberPollInterval); err != nil {
-			return fmt.Errorf("%s is no member yet: %w", node.Node, err)
+			return err
 		}
 	}
 	return nil

@@ -80,3 +80,38 @@ func TestHandoverKeepsResultsOfKeyWithLoadedValue(t *testing.T) {
 		}
 	})
 }
+
+// A restarted node serves the API at once, and a client that has not noticed the restart calls it.
+func TestStartingNodeOwnsNoKeyBeforeItKnowsItsPeers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, 64<<20)
+		r := c.begin(0)
+		for i := range 20 {
+			r.write(Add, keyScope(i), "first", "stored")
+		}
+		r.check()
+		n := c.add()
+		setAlone := func(alone bool) {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			n.alone = alone
+		}
+		setAlone(true)
+		var calls sync.WaitGroup
+		for i := range 20 {
+			early := request{t: t, node: n.Service, Header: r.Header}
+			calls.Go(func() {
+				if i%2 == 0 {
+					early.write(Add, keyScope(i), "second", "exists")
+				}
+				early.want(keyScope(i), "first")
+			})
+		}
+		time.Sleep(100 * time.Millisecond)
+		setAlone(false)
+		if err := n.Join(t.Context()); err != nil {
+			t.Error(err)
+		}
+		calls.Wait()
+	})
+}

@@ -49,6 +49,7 @@ type testNode struct {
 	stop    func()
 	states  []stateChange
 	stopped bool
+	alone   bool      // it has not found the other nodes yet
 	known   time.Time // from then on, the other nodes list it as a member
 }
 
@@ -233,7 +234,7 @@ func (n *testNode) Members() (members []cluster.Member) {
 	defer n.c.mu.Unlock()
 	now, fault := time.Now(), n.c.fault
 	for _, peer := range n.c.nodes[n.c.forgotten:] {
-		if peer != n && now.Before(peer.known) {
+		if peer != n && (now.Before(peer.known) || n.alone) {
 			continue
 		}
 		m := cluster.Member{

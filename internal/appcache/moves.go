@@ -18,6 +18,7 @@ const forwardFor = time.Minute
 
 // moves is this node's knowledge of handovers. The zero value is ready to use.
 type moves struct {
+	joining atomic.Bool // Join has been called
 	leaving atomic.Bool
 	pulling sync.RWMutex // held for reading by each pull, so that Leave can wait for them
 

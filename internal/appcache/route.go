@@ -162,6 +162,9 @@ func assign(nodes, keys []string) assignment {
 
 // sendOrFailOver sends each key of c to its owner. If that fails, the key goes to its next owner, until ctx is done.
 func (op operation[C, R]) sendOrFailOver(ctx context.Context, c C, results []R) {
+	if op.service.awaitPeers(ctx) != nil {
+		return
+	}
 	nodes, keys := op.service.owners(), c.keys()
 	for byOwner := assign(nodes, keys); len(byOwner) > 0 && ctx.Err() == nil; {
 		failed, _ := op.send(ctx, c, byOwner, results)

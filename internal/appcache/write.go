@@ -180,6 +180,9 @@ func (s *Service) sendWrite(ctx context.Context, c writeCall) ([]written, error)
 	}
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout+ackTimeout)
 	defer cancel()
+	if err := s.awaitPeers(ctx); err != nil {
+		return results, fmt.Errorf("%w: %w", ErrNoOwner, err)
+	}
 	if _, err := s.writes.send(ctx, c, assign(s.owners(), c.keys()), results); err != nil {
 		return results, fmt.Errorf("%w: %w", ErrNoOwner, err)
 	}
