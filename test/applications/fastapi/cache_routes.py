@@ -12,7 +12,9 @@ from klatch.cache import Caches
 
 caches = Caches("test", routes.SECRET_KEY)
 by_name = {name: caches.create(name, tags=lambda value, key: value["tags"]) for name in routes.CACHES}
-gate = httpx.AsyncClient(base_url=os.environ["GATE"], timeout=None, trust_env=False, limits=httpx.Limits())
+# After a pause of the server, httpx could close an expired connection that another task has just taken.
+limits = httpx.Limits(keepalive_expiry=None)
+gate = httpx.AsyncClient(base_url=os.environ["GATE"], timeout=None, trust_env=False, limits=limits)
 router = APIRouter(prefix="/cache")
 
 
