@@ -140,19 +140,26 @@ func (d *discovery) awaitOtherSecrets(ctx context.Context) bool {
 	}
 }
 
-// tryRegisteredNodes joins the nodes that the store lists, if the store is this node's seed list. Each node registers
-// before it reads the list, so of any two nodes that start together, at least one finds the other.
+// tryRegisteredNodes joins the nodes that the store lists, if the store is this node's seed list, or if its seeds have
+// left it alone, as when the only seed restarts. Each node registers before it reads the list, so of any two nodes that
+// start together, at least one finds the other.
 func (d *discovery) tryRegisteredNodes(ctx context.Context, peers *cluster.Cluster, registered <-chan struct{}) {
 	if !await(ctx, d.keyed) {
 		return
 	}
-	if d.config.SeedsInStore() {
+	if d.config.SeedsInStore() || (d.config.Gossip != "" && isAloneAfterSeeds(ctx, peers)) {
 		if !await(ctx, registered) {
 			return
 		}
 		peers.JoinAddresses(ctx)
 	}
 	close(d.tried)
+}
+
+// isAloneAfterSeeds waits for the first attempt to join the seeds, and reports whether it has found no live peer.
+func isAloneAfterSeeds(ctx context.Context, peers *cluster.Cluster) bool {
+	isLivePeer := func(m cluster.Member) bool { return m.Alive && !m.Self }
+	return await(ctx, peers.SeedsTried()) && !slices.ContainsFunc(peers.Members(), isLivePeer)
 }
 
 // awaitPeers waits briefly for tryRegisteredNodes, so that the first invalidations of a program reach its peers.

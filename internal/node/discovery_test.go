@@ -226,6 +226,24 @@ func TestDiscoveryPrecedesReadinessDespiteDeadEntries(t *testing.T) {
 	})
 }
 
+// All nodes have the first one as their seed. It would otherwise become ready alone, without its keys' cached values.
+func TestDiscoveryPrecedesReadinessOfRestartedSeed(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		seeded := func(c *Config) { c.Join = []string{netsim.Addr(1).String()} }
+		first, second := s.start(seeded, 1)[0], s.start(seeded, 2)[0]
+		s.wantWhole(2*time.Second, first, second)
+		noError(t, first.Close())
+		time.Sleep(time.Minute)
+		first = s.start(seeded, 1)[0]
+		for ready := false; !ready; ready, _ = first.Ready() {
+			time.Sleep(time.Millisecond)
+		}
+		if _, met := first.cluster.Incarnation("n2"); !met {
+			t.Error("the node was ready before it had joined its live peer")
+		}
+	})
+}
+
 func TestDiscoveryUnitesNodesThatStartWithoutTheStore(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		s.db.Inject(fake.Get|fake.Put, fake.Fail(store.ErrUnavailable))
