@@ -118,7 +118,7 @@ func (c *testCluster) add() *testNode {
 	return n
 }
 
-// join adds a node, as a real one starts. The others learn after lag that it exists, and after another that it is ready.
+// join adds a node, as a real one starts. The others learn of it, and then of its readiness, each after lag.
 func (c *testCluster) join(lag time.Duration) *testNode {
 	n := c.add()
 	c.mu.Lock()
