@@ -87,6 +87,7 @@ func springPagesCommand(t testing.TB, s *Server, setting string, without []strin
 	cmd := exec.Command("java", "-Xmx256m", "-cp", strings.Join(classPath, ":"), "-Djava.io.tmpdir="+t.TempDir(),
 		"-XX:-UseDynamicNumberOfCompilerThreads", // the benchmark watches their CPU time, so none may exit
 		"caches.Pages", "--spring.application.name=pages", setting, "--server.tomcat.max-keep-alive-requests=-1",
+		"--server.tomcat.keep-alive-timeout="+keepAliveSeconds+"s",
 		"--server.address="+s.host(), "--server.port="+testcluster.Port(s.Address))
 	cmd.Dir = t.TempDir()
 	return cmd
