@@ -8,10 +8,10 @@ set -uo pipefail
 cd "$(dirname "$0")/.." || exit
 pattern=${1-}
 runtimes=$PWD/bin/runtimes
-export KLATCH_BINARY=$PWD/bin/klatch
 
 # The client runs in a copy, beside the node_modules of the oldest versions.
 express() (
+	export KLATCH_BINARY=$PWD/bin/klatch
 	copy=$runtimes/checkout
 	rm -rf "$copy"/clients/node/{lib,test} &&
 		cp -R --parents LICENSE docs/frameworks/{express,hono}.md clients/testdata clients/node/{LICENSE,lib,test} "$copy" &&

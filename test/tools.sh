@@ -194,7 +194,7 @@ install_oldest_frameworks() {
 		Django==5.2 asgiref==3.8.1 cachetools==5.3.0 httptools==0.9.0 h11==0.16.0 redis==8.2.1 django-tenants==4.0.1
 		psycopg==3.3.11 channels==4.2.0 gevent==26.9.0 greenlet==3.5.4 opentelemetry-api==1.20.0
 		Flask==3.0.0 Werkzeug==3.0.0 Flask-Login==0.6.3 Flask-Session==0.8.0 Flask-WTF==1.3.0 Flask-SocketIO==5.7.3
-		fastapi==0.115.3 starlette==0.40.0 anyio==4.2.0 httpx==0.27.2
+		fastapi==0.115.3 starlette==0.40.0 anyio==4.2.0 httpx==0.27.2 gunicorn==27.0.1
 	)
 	local npm=(express@5.0.0 express4@npm:express@4.17.1 express-session@1.18.1 passport@0.6.0)
 	wanted="${pypi[*]} ${npm[*]} $(cat clients/node/package.json)"
