@@ -12,6 +12,7 @@ import (
 
 	"klatch/internal/sessiondb"
 	"klatch/internal/sessiondb/races"
+	"klatch/internal/testkit"
 	"klatch/internal/testkit/netsim"
 )
 
@@ -106,6 +107,7 @@ var historyRoutes = []struct {
 }
 
 func TestGeneratedActionsLoseNoChange(t *testing.T) {
+	testkit.Exhaustive(t)
 	// A node that closes waits only for the requests in its middleware, so gorilla does not run alone.
 	for name, faults := range map[string][]siteFault{
 		"middleware": siteFaults, "scs": siteFaults[:2], "gorilla": siteFaults[2:4],

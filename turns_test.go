@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/session"
@@ -94,6 +95,7 @@ func query(then func(v visit, i int)) func(*shopper, string, int) int {
 }
 
 func TestTurnsKeepOverlappingPostsApart(t *testing.T) {
+	testkit.Exhaustive(t)
 	for name, library := range sessionLibraries {
 		onSites(t, name, library, "on", func(s *site) {
 			for _, row := range overlappingPosts {

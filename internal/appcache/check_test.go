@@ -76,6 +76,7 @@ func (c *testCluster) wantProducts(count int) {
 }
 
 func TestMissesOnFullNodesLoadOnce(t *testing.T) {
+	testkit.Exhaustive(t)
 	atScale(t, 1000, func(t *testing.T, c *testCluster, keys int) {
 		r, large := c.begin(0), strings.Repeat("x", 500<<10)
 		for i := range 500 {

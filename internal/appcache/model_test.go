@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"klatch/cluster"
+	"klatch/internal/testkit"
 	"klatch/proto"
 )
 
@@ -194,6 +195,7 @@ func runHistory(t *testing.T, seed uint64, kind historyKind) *history {
 // Each key must act like a register. The seed decides the requests and the faults, but not their exact timing. The
 // patches in testdata/faults each remove one rule, and must fail this test.
 func TestHistoriesMatchRegister(t *testing.T) {
+	testkit.Exhaustive(t)
 	old := check{"an old value", register.findOldValue}
 	vanished := check{"a failure, or a vanished value", register.findVanishedValue}
 	dropped := check{"a needless drop", register.findNeedlessDrop}

@@ -11,6 +11,7 @@ import (
 	"klatch/internal/sessiondb"
 	"klatch/internal/sessiondb/journal"
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/testkit"
 	"klatch/internal/testkit/logouts"
 	"klatch/proto"
 	"klatch/store"
@@ -185,6 +186,7 @@ func TestReplayedRevocationSparesOtherApplications(t *testing.T) {
 
 // The standby is promoted after an hour, and refuses writes at first.
 func TestReplayOutlastsAnOutage(t *testing.T) {
+	testkit.Exhaustive(t)
 	t.Parallel()
 	inRig(t, 1, func(r *rig) {
 		n := r.nodes[0]
