@@ -3,6 +3,7 @@
 package bench
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -18,7 +19,10 @@ import (
 	"klatch/internal/testkit/testcluster"
 )
 
-var valueSizes = flag.String("value-sizes", fmt.Sprint("1000,", maxValueBytes), "`bytes` per value, for Calls")
+var (
+	valueSizes = flag.String("value-sizes", fmt.Sprint("1000,", maxValueBytes), "`bytes` per value, for Calls")
+	callsStore = flag.String("store", "", "`URL` of an empty store for Calls; its login comes from the environment")
+)
 
 const (
 	maxValueBytes = 920_000 // with its encoding, it is just under the limit of 900 KiB
@@ -175,7 +179,9 @@ func (c *caller) repeat(b *testing.B, s script, duration time.Duration) map[stri
 type callTimes map[string][]float64
 
 func compareCalls(b *testing.B, f framework) {
-	redis, cluster := testcluster.StartRedis(b), startKlatch(b, *nodes)
+	redis := testcluster.StartRedis(b)
+	store := cmp.Or(*callsStore, defaultStore(b, *nodes))
+	cluster := startCluster(b, *nodes, store, func(*testcluster.Node) []string { return nil })
 	var callers []*caller
 	for _, s := range []cachingSite{
 		f.start(b, "Redis", inRedis, nil, "REDIS_URL=redis://"+redis.Address),
