@@ -3,19 +3,21 @@
 // Runs the code of docs/frameworks/hono.md. Each control removes one precaution from that code, and shows the fault.
 
 const assert = require("node:assert/strict");
-const { randomUUID } = require("node:crypto");
+const { randomBytes, randomUUID } = require("node:crypto");
 const { readFileSync } = require("node:fs");
 const path = require("node:path");
 const { after, before, test } = require("node:test");
+const { setImmediate } = require("node:timers/promises");
 const { pathToFileURL } = require("node:url");
 const { listen, startNode } = require("./site.js");
 
 const page = readFileSync(path.join(__dirname, "../../../docs/frameworks/hono.md"), "utf8");
 const [middleware, usage, library] = [...page.matchAll(/```js\n(.*?)```/gs)].map((match) => match[1]);
 
-let node;
-before(async () => (node = await startNode()));
-after(() => node.stop());
+// Most tests hold one POST while they send another, which would wait for its turn.
+let node, nodeWithTurns;
+before(async () => ([node, nodeWithTurns] = await Promise.all([startNode("--session.turns=off"), startNode()])));
+after(() => [node, nodeWithTurns].forEach((each) => each.stop()));
 
 /** Returns a URL from which `import` loads a fresh copy of the code. */
 const moduleUrl = (code) => `data:text/javascript,${encodeURIComponent(`${code}// ${randomUUID()}`)}`;
@@ -67,6 +69,7 @@ class Browser {
 }
 
 const set = (name, value) => (session) => session.set(name, value);
+const add = (item) => (session) => session.set("cart", [...session.get("cart"), item]);
 const login = (user) => (session) => session.login(user);
 const logout = (session) => session.logout();
 
@@ -91,6 +94,65 @@ test("concurrent changes to different attributes are both kept", async (t) => {
   await browser.visit(set("cart", ["é<", { 2: 1e21, 1: null }]));
   await browser.overlap(set("theme", "dark"), (session) => session.set("items", session.get("cart").push("tea")));
   assert.deepEqual(await browser.state("theme", "items"), ["", "dark", 3]);
+});
+
+test("of two additions that overlap without a turn, one is refused", async (t) => {
+  async function race(edit) {
+    const browser = await start(t, { edit });
+    await browser.visit(set("cart", []));
+    return [await browser.overlap(add("tea"), add("jam")), ...(await browser.state("cart"))];
+  }
+  assert.deepEqual(await race(), [409, "", ["tea"]]);
+  assert.deepEqual(await race([/headers\["Klatch-Action"\].*/, ""]), [200, "", ["jam"]], "control");
+});
+
+test("parallel clicks take turns, and keep all their items", async (t) => {
+  const browser = await start(t, { url: nodeWithTurns.url });
+  await browser.visit(set("cart", []));
+  const items = [..."abcdefghij"];
+  const statuses = await Promise.all(items.map((item) => browser.copy().visit(add(item))));
+  const [, cart] = await browser.state("cart");
+  assert.deepEqual([new Set(statuses), cart.sort()], [new Set([200]), items]);
+});
+
+test("a POST ends its turn however it ends, and a save needs no further call for that", async (t) => {
+  const browser = await start(t, { url: nodeWithTurns.url });
+  await browser.visit(set("cart", []));
+  const { mock } = t.mock.method(globalThis, "fetch");
+  const returned = ["GET /v1/session 200", "DELETE /v1/session/turn 204"];
+  for (const [handler, want] of [
+    [add("tea"), ["GET /v1/session 200", "POST /v1/session/save 200"]],
+    [() => {}, returned],
+    [() => assert.fail("a bug"), returned],
+    [set("photo", randomBytes(2 ** 21).toString("hex")), returned.toSpliced(1, 0, "POST /v1/session/save 413")],
+    [login("ann"), ["GET /v1/session 200", "POST /v1/session/rotate 200"]],
+    [logout, ["GET /v1/session 200", "DELETE /v1/session 204"]],
+  ]) {
+    mock.resetCalls();
+    await browser.visit(handler);
+    const got = await Array.fromAsync(mock.calls, async ({ arguments: [url, { method }], result }) =>
+      [method, new URL(url).pathname, (await result).status].join(" "),
+    );
+    assert.deepEqual(got, want);
+  }
+});
+
+test("a click that has waited for a login or a logout does not run in the new session", async (t) => {
+  for (const [first, user] of [
+    [login("bob"), "bob"],
+    [logout, ""],
+  ]) {
+    const browser = await start(t, { url: nodeWithTurns.url });
+    await browser.visit(login("ann"));
+    const { mock } = t.mock.method(globalThis, "fetch");
+    let second, seen;
+    await browser.visit(async (session) => {
+      second = browser.copy().visit((waited) => (seen = waited.user));
+      while (!mock.calls.some((call) => call.arguments[1].headers["Klatch-Turn"] === "wait")) await setImmediate();
+      await first(session);
+    });
+    assert.deepEqual([await second, seen, ...(await browser.state())], [200, "ann", user]);
+  }
 });
 
 test("Mallory's code does not verify Ann's account", async (t) => {
