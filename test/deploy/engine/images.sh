@@ -13,6 +13,7 @@ root=$1 # the file system of the next image
 add_programs() {
 	local program
 	install -D "$(command -v busybox)" "$root/bin/busybox"
+	install -D -m 644 -t "$root/etc" /etc/ld.so.cache # a library may be outside the default directories
 	for program in cat dirname grep head httpd sed sh sleep timeout wget; do
 		ln -s busybox "$root/bin/$program"
 	done

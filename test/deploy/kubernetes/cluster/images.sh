@@ -20,6 +20,7 @@ add_shell() {
 add_programs() { # PATH…
 	cp -L --parents -t "$root" "$@"
 	ldd "$@" | sed -n 's|^\t[^/]*\(/[^ ]*\).*|\1|p' | sort -u | xargs cp -L --parents -t "$root"
+	install -D -m 644 -t "$root/etc" /etc/ld.so.cache # a library may be outside the default directories
 }
 
 # import_image turns the file system into an image. CONFIG is a jq object with the fields of an OCI image's "config".
