@@ -26,13 +26,18 @@ var lockSettings = map[string]lockSetting{
 }
 
 // Cures returns the settings that lock the paths of a race, one for each framework. There are none if the race needs no
-// cure, if its frameworks cannot lock paths, or if only a lock on the whole site would cover its routes.
+// cure, if its first routes are unknown, if its frameworks cannot lock paths, or if only a lock on the whole site would
+// cover its routes.
 func (r Race) Cures() (settings []string) {
 	if r.Attribute == "" {
 		return nil
 	}
 	paths := map[string][]string{} // by framework
 	for _, e := range r.Routes {
+		// Locking only one route of a pair would make the race more likely, because a locked request takes no turn.
+		if len(e.First) == 0 {
+			continue
+		}
 		for _, route := range append([]Route{e.Route}, e.First...) {
 			if path := fixedPrefix(route.Path); path != "" {
 				paths[route.Framework] = append(paths[route.Framework], path)

@@ -84,3 +84,10 @@ func TestCuresNameLockPathsThatTheFrameworkAccepts(t *testing.T) {
 		}
 	}
 }
+
+func TestCuresWaitForTheFirstRoute(t *testing.T) {
+	e := overwritten("cart", Route{"express", "POST", "/checkout"})
+	if got := Summarize([]Entry{e})[0].Cures(); got != nil {
+		t.Errorf("got %q, want no setting", got)
+	}
+}
