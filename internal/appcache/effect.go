@@ -30,7 +30,7 @@ func effectOf(req *PutRequest, item Fill, given *value, e *entry, now time.Time)
 		return effectOfPut(req, given, e)
 	case req.Op == DeleteLoaded && e.value.isShared() && !e.value.loaded:
 		return effect{status: Exists, changes: true, next: e.value, deletes: true, basis: new(e.Epoch), purges: true}
-	case req.Op == Delete || req.Op == DeleteLoaded:
+	case req.Op.isDelete():
 		// Even an empty key needs the purge, because clients may hold or be loading a value.
 		change := effect{status: Missing, changes: true, deletes: true}
 		if e.value.isShared() {

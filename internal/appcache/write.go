@@ -50,6 +50,8 @@ const (
 // needsOwner reports whether op depends on the key's value, so that an invalidation cannot stand in for it.
 func (op Op) needsOwner() bool { return op == Add || op == Incr || op == Touch }
 
+func (op Op) isDelete() bool { return op == Delete || op == DeleteLoaded }
+
 // WriteStatus is the outcome of a write for one key.
 type WriteStatus string
 
@@ -143,14 +145,15 @@ func (s *Service) Put(ctx context.Context, tenant string, req PutRequest) (PutRe
 	if err != nil && req.Op.needsOwner() {
 		return PutReply{}, err
 	}
-	reply := PutReply{Items: make([]PutResult, len(results))}
-	var unwritten []string
+	epoch, err := s.invalidateUnwritten(ctx, c, results)
+	if err != nil && !req.AfterMiss { // the nodes retry it in any case
+		return PutReply{}, err
+	}
+	reply := PutReply{Epoch: epoch, Items: make([]PutResult, len(results))}
 	for i, r := range results {
-		reply.Epoch = max(reply.Epoch, r.Epoch)
 		reply.Items[i].Status = r.Status
 		switch {
-		case r.Status == "" || (r.Status == Stale && c.ClientKeeps):
-			unwritten = append(unwritten, req.Items[i].Key)
+		case c.needsInvalidation(r):
 			reply.Items[i].Status = req.Op.statusOfInvalidation()
 		case r.Status == Stored && req.Op == Incr:
 			reply.Items[i].Integer = &r.Sum
@@ -158,12 +161,8 @@ func (s *Service) Put(ctx context.Context, tenant string, req PutRequest) (PutRe
 			reply.Items[i].Epoch = &r.Epoch
 		}
 	}
-	if len(unwritten) > 0 {
-		receipt, err := s.owner.invalidate(ctx, tenant, req.invalidation(unwritten))
-		if err != nil && !req.AfterMiss { // the nodes retry it in any case
-			return PutReply{}, err
-		}
-		reply.Epoch = max(reply.Epoch, receipt.Epoch)
+	if req.Op.isDelete() && len(results) > 1 {
+		return s.deleteDerived(ctx, c, results, reply)
 	}
 	return reply, nil
 }
@@ -178,6 +177,12 @@ func (s *Service) sendWrite(ctx context.Context, c writeCall) ([]written, error)
 	if !continues {
 		return slices.Repeat([]written{{Status: Stale}}, len(results)), nil
 	}
+	return s.sendToOwners(ctx, c)
+}
+
+// sendToOwners is like sendWrite, for a write whose epoch is known to be one of this store's.
+func (s *Service) sendToOwners(ctx context.Context, c writeCall) ([]written, error) {
+	results := make([]written, len(c.Request.Items))
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout+ackTimeout)
 	defer cancel()
 	if err := s.awaitPeers(ctx); err != nil {
@@ -194,9 +199,30 @@ func (s *Service) sendWrite(ctx context.Context, c writeCall) ([]written, error)
 	return results, nil
 }
 
+// needsInvalidation reports whether an item's owner has not run it, and its client will not send it again.
+func (c *writeCall) needsInvalidation(r written) bool {
+	return r.Status == "" || (r.Status == Stale && c.ClientKeeps)
+}
+
+// invalidateUnwritten invalidates the keys that need it. It returns the highest epoch of the write, also with an error.
+func (s *Service) invalidateUnwritten(ctx context.Context, c writeCall, results []written) (epoch uint64, _ error) {
+	var unwritten []string
+	for i, r := range results {
+		epoch = max(epoch, r.Epoch)
+		if c.needsInvalidation(r) {
+			unwritten = append(unwritten, c.Request.Items[i].Key)
+		}
+	}
+	if len(unwritten) == 0 {
+		return epoch, nil
+	}
+	receipt, err := s.owner.invalidate(ctx, c.Tenant, c.Request.invalidation(unwritten))
+	return max(epoch, receipt.Epoch), err
+}
+
 // statusOfInvalidation returns the status of a write that an invalidation has replaced.
 func (op Op) statusOfInvalidation() WriteStatus {
-	if op == Delete || op == DeleteLoaded {
+	if op.isDelete() {
 		return Missing
 	}
 	return Dropped
