@@ -303,6 +303,7 @@ func TestCarriedCheckKeepsUpOnNodeWithoutOtherCalls(t *testing.T) {
 		for range 3 {
 			time.Sleep(time.Hour)
 			page()
+			synctest.Wait() // for the read that the page has started
 			c.invalidate(0, key)
 			if got, ok := page(); !ok || got.Purged[key] == 0 {
 				t.Errorf("CarriedCheck after an invalidation = %+v, %v, want the key", got, ok)
