@@ -3,6 +3,7 @@
 import asyncio
 import contextvars
 import functools
+from http.cookiejar import CookieJar
 from unittest import mock
 from urllib.parse import urlsplit
 
@@ -134,6 +135,7 @@ class FastAPITests(Pages, SimpleTestCase):
 
     def setUp(self):
         super().setUp()
+        self.jar = CookieJar()
         self.app = FastAPI()
         options = {"secret_key": "secret", "application": "test", "nodes": [self.node], "user": None}
         sessions = (klatch.asgi.SessionMiddleware, options | {"lock_paths": ["/locked"]})
@@ -146,9 +148,12 @@ class FastAPITests(Pages, SimpleTestCase):
             return PlainTextResponse(self.page(request.session))
 
     def visit(self, method, path, headers):
+        """Keep all cookies, as a browser does. One says when the session was renewed, which Starlette 0.x needs."""
+
         async def send():
-            async with httpx.AsyncClient(transport=httpx.ASGITransport(self.app), base_url="http://test") as browser:
-                return await browser.request(method, path, headers=headers)
+            transport = httpx.ASGITransport(self.app)
+            async with httpx.AsyncClient(transport=transport, base_url="http://test", cookies=self.jar) as browser:
+                return await browser.request(method, path)
 
         return asyncio.run(send())
 
