@@ -43,8 +43,8 @@ func (r request) deleteMany(op Op, keys ...string) []WriteStatus {
 func TestDeleteManyLeavesNothingBuiltFromAnOldValue(t *testing.T) {
 	for _, op := range []Op{Delete, DeleteLoaded} {
 		for name, store := range map[string]func(r request, page string){
-			"fill":             func(r request, page string) { r.fill(page, "old page") },
-			"set after a miss": func(r request, page string) { r.send(putOf(r.Header, afterMiss, itemOf(page, "old"))) },
+			"fill": func(r request, page string) { r.fill(page, "old page") },
+			"set":  func(r request, page string) { r.send(putOf(r.Header, afterMiss, itemOf(page, "old"))) },
 		} {
 			for _, loadTime := range []time.Duration{0, 2 * time.Second} {
 				t.Run(string(op)+"/"+name+"/"+loadTime.String(), func(t *testing.T) {
