@@ -175,8 +175,14 @@ func TestFloodOfFailedInvalidationsSparesOtherApplications(t *testing.T) {
 		}
 		calls.Wait()
 		synctest.Wait()
+		isArticle := map[string]bool{}
+		for i := range keys {
+			isArticle[articles.scope(fmt.Sprint("k", i))] = true
+		}
 		for _, n := range c.nodes {
 			got, want := n.checkFrom(before.Position), []string{articles.Scope(), keyScope(300)}
+			// The keys of a call that fails after the whole cache has been listed may be listed too.
+			got.Unstored = slices.DeleteFunc(got.Unstored, func(scope string) bool { return isArticle[scope] })
 			slices.Sort(got.Unstored)
 			if slices.Sort(want); got.Reset || got.Everything || !slices.Equal(got.Unstored, want) {
 				t.Errorf("Check = %.200v, want only the articles and one product as unstored", got)
