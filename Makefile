@@ -50,11 +50,12 @@ build: ## build bin/klatch (PGO=cmd/klatch/release.pgo optimizes it like a relea
 bin/gotestsum: test/go.mod
 	@GOWORK=off GOOS= GOARCH= $(GO) build -C test -ldflags "-s -w" -o ../$@ gotest.tools/gotestsum
 
+# The tests have small heaps, so a higher GOGC saves a tenth of their CPU time.
 .PHONY: test
 test: ## run the fast tests, and list what was skipped
 	@echo "Compiling and running the tests. The first run takes 6 to 12 minutes on two cores, and prints nothing for the first half. Later runs repeat only what has changed."
 	@$(MAKE) --silent bin/gotestsum
-	@$(GOENV) bin/gotestsum --format-hide-empty-pkg --hide-summary=skipped --jsonfile bin/test.json -- -short -p 4 ./...
+	@GOGC=400 $(GOENV) bin/gotestsum --format-hide-empty-pkg --hide-summary=skipped --jsonfile bin/test.json -- -short -p 4 ./...
 	@grep -o 'NOT TESTED: [^\\]*' bin/test.json | sort | uniq -c
 
 .PHONY: docs

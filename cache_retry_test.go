@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/netsim"
 	"klatch/store"
@@ -97,6 +98,7 @@ func reportsUnstored(n *Node) bool {
 }
 
 func TestFailedInvalidationOutlastsAnOutage(t *testing.T) {
+	testkit.Exhaustive(t)
 	forEachFailedInvalidation(t, func(t *testing.T, c retryCluster, fail func(...int)) {
 		fail(0, 1, 2)
 		wantCents(t, "after its own invalidation has failed", 1, c.caches[0])
@@ -118,6 +120,7 @@ func TestFailedInvalidationOutlastsAnOutage(t *testing.T) {
 }
 
 func TestFailedInvalidationOutlivesItsNode(t *testing.T) {
+	testkit.Exhaustive(t)
 	for name, broken := range map[string][]int{"one link": {0}, "all links": {0, 1, 2}} {
 		t.Run(name+"/shutdown", func(t *testing.T) {
 			forEachFailedInvalidation(t, func(t *testing.T, c retryCluster, fail func(...int)) {
@@ -139,6 +142,7 @@ func TestFailedInvalidationOutlivesItsNode(t *testing.T) {
 }
 
 func TestFailedInvalidationReachesThePeersAfterAPartition(t *testing.T) {
+	testkit.Exhaustive(t)
 	forEachFailedInvalidation(t, func(t *testing.T, c retryCluster, fail func(...int)) {
 		for _, peer := range []int{2, 3} {
 			c.network.Cut(netsim.Addr(1), netsim.Addr(peer))

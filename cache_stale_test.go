@@ -64,6 +64,7 @@ func slowestPage(t *testing.T, cache *Cache[string, price], during time.Duration
 
 // A hit takes no virtual time. The control, without MaxStale, waits for the store or the load function.
 func TestMaxStaleKeepsHittingAfterACrash(t *testing.T) {
+	testkit.Exhaustive(t)
 	for name, fault := range map[string]fake.Fault{
 		"distant": fake.Delay(4 * time.Millisecond), "down": fake.Fail(store.ErrUnavailable), "hanging": hang,
 	} {

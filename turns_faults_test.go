@@ -53,6 +53,7 @@ func (b *shopper) owner() int {
 
 // The fault comes while one click has the turn, and another waits for it.
 func TestTurnsSurviveTheirOwner(t *testing.T) {
+	testkit.Exhaustive(t)
 	for _, fault := range siteFaults {
 		onSites(t, fault.name, withMiddleware, "on", func(s *site) {
 			b := s.newShopper()

@@ -12,6 +12,7 @@ import (
 
 	"klatch/internal/sessiondb"
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/testkit"
 )
 
 const (
@@ -115,6 +116,7 @@ func TestRevocationRefusesOnlyItsApplicationsRequests(t *testing.T) {
 
 // Callers log in, rotate and revoke at random. The empty name is an operator's, or that of a client of 0.3.0.
 func TestApplicationsAgreeWithAModel(t *testing.T) {
+	testkit.Exhaustive(t)
 	callers := []string{"", "default", "shop", "wiki", "java;unnamed"}
 	type session struct{ cookie, id, application string }
 	nameOf := func(caller string) string { return strings.TrimSuffix(caller, ";unnamed") }

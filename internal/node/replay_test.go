@@ -80,6 +80,7 @@ func forEachLogout(t *testing.T, test func(r *rig, kind logouts.Kind)) {
 
 // Nobody asks for the session before all nodes have forgotten the logout.
 func TestPeerReplaysLogoutOfCrashedNode(t *testing.T) {
+	testkit.Exhaustive(t)
 	forEachLogout(t, func(r *rig, kind logouts.Kind) {
 		n1, n2 := r.nodes[0], r.nodes[1]
 		ann, bob := logouts.LogIn(r.t, n1.sessions(), "ann"), logouts.LogIn(r.t, n1.sessions(), "bob")

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/testkit"
 	"klatch/session"
 )
 
@@ -22,6 +23,7 @@ type race struct {
 
 // inEachRace runs a test for each choice of the two nodes, in clusters where one node has a wrong clock.
 func inEachRace(t *testing.T, test func(race)) {
+	testkit.Exhaustive(t)
 	t.Parallel()
 	for _, c := range []struct {
 		skew, apart time.Duration

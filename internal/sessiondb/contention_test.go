@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"
 	"klatch/store"
 )
@@ -81,6 +82,7 @@ func rotateWith(login Login) func(context.Context, *Manager) error {
 }
 
 func TestLoginsOfOneUserAllSucceed(t *testing.T) {
+	testkit.Exhaustive(t)
 	for _, test := range []struct {
 		name          string
 		limit         int

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/testkit"
 	"klatch/internal/testkit/serialtest"
 )
 
@@ -26,6 +27,7 @@ type serialKind struct {
 }
 
 func TestOverlappingRequestsStoreOnlySerialStates(t *testing.T) {
+	testkit.Exhaustive(t)
 	for name, kind := range map[string]serialKind{
 		"views": {}, "strict": {conflict: rules.Strict}, "hidden reads": {hidden: true}, "logins": {logsIn: true},
 		"remote": {remote: true}, "remote logins": {remote: true, logsIn: true},

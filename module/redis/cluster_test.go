@@ -76,6 +76,7 @@ func TestFlushCoversFasterClockWhileAPeerHasFailed(t *testing.T) {
 
 // A node that missed the flush would give its write the previous epoch, in which it counts as deleted.
 func TestWriteAfterFlushSurvivesLostInvalidations(t *testing.T) {
+	testkit.Exhaustive(t)
 	flusher, writer := netsim.Addr(1), netsim.Addr(3)
 	for name, fault := range map[string]func(*site){
 		"partition": func(s *site) {
