@@ -24,7 +24,7 @@ require (
 	github.com/klauspost/compress v1.21.1 // indirect
 	github.com/labstack/gommon v0.5.0 // indirect
 	github.com/mattn/go-colorable v0.1.15 // indirect
-	github.com/mattn/go-isatty v0.0.22 // indirect
+	github.com/mattn/go-isatty v0.0.23 // indirect
 	github.com/maypok86/otter/v2 v2.4.0 // indirect
 	github.com/miekg/dns v1.1.76 // indirect
 	github.com/ncruces/go-sqlite3 v0.39.1 // indirect
