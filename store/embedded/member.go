@@ -65,9 +65,7 @@ func (s *nodeStore) startMember(peers, token, state string) (*member, error) {
 			close(failed)
 		})
 	})
-	repaired := make(chan struct{})
-	defer close(repaired)
-	config := newConfig(memberDir(s.dir), certificates, holdStreams(logger, repaired))
+	config := newConfig(memberDir(s.dir), certificates, logger)
 	config.Name = s.peering.Node
 	self := url.URL{Scheme: "https", Host: s.peering.Address}
 	config.AdvertisePeerUrls, config.AdvertiseClientUrls = []url.URL{self}, []url.URL{self}

@@ -25,7 +25,6 @@ var matchedTexts = []struct {
 	{"cluster/seeds.go", "github.com/hashicorp/memberlist", []string{
 		"could decrypt", "is not encrypted", "is incompatible",
 	}},
-	{"store/embedded/transport.go", "go.etcd.io/etcd/server", []string{`"started stream reader with remote peer"`}},
 	{"store/internal/remote/log.go", "go.etcd.io/etcd/server", []string{
 		`"slow fdatasync"`, `"apply request took too long"`, `"failed to apply request"`,
 		`"failed to update storage version"`, `"rejecting promote learner: learner is not ready"`,
