@@ -306,6 +306,17 @@ class LoginTests(SimpleTestCase):
             self.assertEqual((browser.state()["user"], browser.read()), (user, {"a": 1, "otp_ok": False}))
             self.assertNotIn("_auth_user_id", planted.visit(load).wsgi_request.session)
 
+    def test_login_without_cycle_key_revives_no_copy_of_an_unreadable_session(self):
+        for change in ({"SECRET_KEY": "new"}, {"SESSION_SERIALIZER": "tests.operations.Pickle"}):
+            browser = Browser()
+            browser.visit(login(1))
+            thief = browser.copy()
+            with self.subTest(change), self.settings(**change):
+                with self.assertLogs("django.security"):
+                    browser.visit(put(_auth_user_id="1"))
+                self.assertEqual(browser.state()["user"], "1")
+                self.assertNotIn("_auth_user_id", thief.visit(load).wsgi_request.session)
+
     def test_replaced_key_cannot_be_cycled_to_outlast_its_grace_period(self):
         browser = Browser()
         browser.visit(login(1))

@@ -84,6 +84,7 @@ class SessionStore(BaseSession, SessionBase):
         self.streaming = False
         self._loads = Turns()
         self._site_checked = False
+        self._corrupt_state: Fields | None = None
         if current_request.get() is None:
             require_middleware()
 
@@ -294,6 +295,8 @@ class SessionStore(BaseSession, SessionBase):
         except Exception:  # a serializer may raise anything
             logging.getLogger("django.security.SuspiciousSession").warning("Session data corrupted")
             accesses.cleared = True
+            if state is self.remote.state:
+                self._corrupt_state = state
             return {}
         expiry = data.get(EXPIRY_KEY)
         # Check a date from set_expiry() here, because it must be exact, and a node may keep a session a tenth longer
@@ -320,7 +323,9 @@ class SessionStore(BaseSession, SessionBase):
         """Report whether a view has logged a user in without cycle_key(), which would log in a planted cookie too."""
         can_set_cookie = self.in_request and not self.streaming
         has_old_key = bool(self.remote.state) and not self.remote.issued
-        return can_set_cookie and has_old_key and self.user_name not in ("", self.remote.user)
+        # After a change of SECRET_KEY, the nodes still know the session's user, but the view sees a guest.
+        user_before = "" if self.remote.state is self._corrupt_state else self.remote.user
+        return can_set_cookie and has_old_key and self.user_name not in ("", user_before)
 
     def _create(self, key: str, first_visit: bool = False, ending: object = None) -> None:
         self._get_session(no_load=True)
