@@ -209,6 +209,7 @@ func TestWordPress(t *testing.T) {
 	editor.click(".edit-post-welcome-guide .components-modal__header button")
 	editor.click(".editor-post-title__input")
 	editor.do("type the title", chromedp.KeyEvent("New oolong"))
+	editor.waitFor(".editor-post-title__input", "New oolong")
 	b.expectCached("/", "a login and opening the editor")
 	editor.click(`.editor-post-publish-panel__toggle[aria-disabled="false"]`)
 	editor.waitFor(".editor-post-publish-panel", "Are you ready")
