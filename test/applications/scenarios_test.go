@@ -245,14 +245,10 @@ func testLogin(t *testing.T, s *site) {
 // The cookie from before a login or renewal cannot take the lock. If its handler still saw the session, a visitor could
 // spend the old balance many times: the 409 for each save would come after the side effects.
 func testLockAfterRenewal(t *testing.T, s *site) {
-	status := http.StatusNotFound
-	if s.application.onWebFlux() {
-		status = http.StatusConflict // a locked block does not run at all
-	}
 	wantNoSession := func(old browser) {
 		t.Helper()
 		for server := range s.servers {
-			old.clone().at(server).want(status, "PUT /locked/app?name=balance&add=-1")
+			old.clone().at(server).want(http.StatusNotFound, "PUT /locked/app?name=balance&add=-1")
 		}
 	}
 	guest := s.visit(t)
