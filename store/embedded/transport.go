@@ -12,7 +12,7 @@ import (
 )
 
 // repairTransports makes the server's future Raft requests detect a silent connection, such as one that a firewall has
-// forgotten. Call closeIdle once the server has stopped.
+// dropped. Call closeIdle once the server has stopped.
 //
 // etcd opens a Raft stream again after five seconds without a heartbeat. But requests, which carry snapshots, and
 // messages while a stream is down, have no timeout, because their responses may take any time. etcd has no option for
@@ -33,7 +33,7 @@ func repairTransports(server *etcdserver.EtcdServer) (closeIdle func(), err erro
 		}
 		return conn, err
 	}
-	// The transport is in use, so its fields must not change. But it can safely be told to delegate.
+	// The transport is in use, so its fields must not change. But registering a protocol on it is safe.
 	requests.RegisterProtocol("https", repaired)
 	return repaired.CloseIdleConnections, nil
 }
