@@ -38,40 +38,43 @@ func TestOverloadOfCaches(t *testing.T) {
 	for _, flood := range []struct {
 		name              string
 		clients, requests int
+		evidence          func(f flooded) float64 // rises if the flood reaches the caches
 		send              func(f flooded, n int) error
 	}{
 		// Without a limit, each of the first three would take more than the node's memory.
-		{"API/keys", 16, 5000, flooded.fillKeys},
-		{"API/names", 16, 20_000, flooded.useNames},
-		{"API/abandoned leases", 16, 10_000, func(f flooded, n int) error { return f.lease(n * floodBatch) }},
+		{"API/keys", 16, 5000, flooded.valueBytes, flooded.fillKeys},
+		{"API/names", 16, 20_000, flooded.valueBytes, flooded.useNames},
+		{"API/abandoned leases", 16, 10_000, flooded.misses, func(f flooded, n int) error {
+			return f.lease(n * floodBatch)
+		}},
 		// A node allows two connections per MiB. One in 64 requests gets the leases for which the others wait.
-		{"API/waiters", 512, 10_000, func(f flooded, n int) error { return f.lease(n / 64 * floodBatch) }},
+		{"API/waiters", 512, 10_000, flooded.misses, func(f flooded, n int) error { return f.lease(n / 64 * floodBatch) }},
 
-		{"client/keys", 16, 2000, func(f flooded, n int) error {
+		{"client/keys", 16, 2000, flooded.valueBytes, func(f flooded, n int) error {
 			return f.page(n, "many=1&keys="+strings.Join(scopes(n*floodBatch), ","))
 		}},
-		{"client/names", 16, 20_000, func(f flooded, n int) error {
+		{"client/names", 16, 20_000, flooded.valueBytes, func(f flooded, n int) error {
 			return f.page(n, fmt.Sprintf("keys=1&cache=%0128d", n))
 		}},
-		{"client/abandoned loads", 200, 2000, func(f flooded, n int) error {
+		{"client/abandoned loads", 200, 2000, flooded.misses, func(f flooded, n int) error {
 			return f.abandon(n, 2*time.Second, "many=1&keys="+strings.Join(scopes(n*floodBatch), ","))
 		}},
 		// Both servers want each key, so one waits. That makes more waiting calls than fit on its WebSocket.
-		{"client/waiters", 6000, 6000, func(f flooded, n int) error {
+		{"client/waiters", 6000, 6000, flooded.misses, func(f flooded, n int) error {
 			return f.abandon(n, 20*time.Second, fmt.Sprint("keys=", n/2))
 		}},
 	} {
 		t.Run(flood.name, func(t *testing.T) {
 			f := startFlooded(t)
 			var logins, requests loadgen.Recorder
-			var cached float64
+			var evidence float64
 			stopLogins := startLoad(t, loadgen.Workload{Clients: 4, Pause: 20 * time.Millisecond, Do: func(c, n int) {
 				began := time.Now()
 				err := f.logIn(c, fmt.Sprint("user", c, "-", n))
 				logins.Add(time.Since(began), err)
 			}})
 			loadgen.Workload{Clients: 1, Pause: time.Second, Do: func(_, _ int) {
-				cached = max(cached, f.Metric("klatch_application_cache_bytes"))
+				evidence = max(evidence, flood.evidence(f))
 			}}.While(t.Context(), func() {
 				loadgen.Workload{Clients: flood.clients, Total: flood.requests, Do: func(_, n int) {
 					began := time.Now()
@@ -84,12 +87,12 @@ func TestOverloadOfCaches(t *testing.T) {
 			wantNoFailures(t, "flood", &requests)
 			wantNoFailures(t, "login", &logins)
 			peak := f.PeakMemory()
-			t.Logf("peak resident memory: %d MiB, of which the caches report %.1f", peak>>20, cached/(1<<20))
+			t.Logf("peak resident memory: %d MiB; the caches report %.0f bytes or misses", peak>>20, evidence)
 			if peak > floodedMemory {
 				t.Errorf("peak resident memory = %d MiB, want at most %d", peak>>20, floodedMemory>>20)
 			}
-			if cached == 0 {
-				t.Error("the caches have reported no memory, want the flood to reach them")
+			if evidence == 0 {
+				t.Error("the caches have reported nothing, want the flood to reach them")
 			}
 		})
 	}
@@ -114,6 +117,13 @@ func startFlooded(t *testing.T) flooded {
 	}
 	f.position = fmt.Sprintf(`"source":%q,"epoch":%d,"since":%[2]d`, position.Source, position.Epoch)
 	return f
+}
+
+func (f flooded) valueBytes() float64 { return f.Metric("klatch_application_cache_bytes") }
+
+// misses counts the keys whose load the node has allowed.
+func (f flooded) misses() float64 {
+	return f.Metric("klatch_application_cache_reads_total", `result="miss"`)
 }
 
 // scopes returns floodBatch consecutive keys, in the form of the hashes that the API takes.
