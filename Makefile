@@ -350,15 +350,12 @@ bin/older:
 bin/klatch-older: build bin/older
 	GOWORK=off $(GO) build -C bin/older -ldflags "-s -w -X main.release=older-$(FROM_COMMIT)" -o ../$(@F) ./cmd/klatch
 
-# The older applications run on this tree's frameworks, so that only klatch and its own dependencies change. Maven 3.10
-# builds the jar of 0.3.0 only if the version's suffix is given.
+# The older applications run on this tree's frameworks, so that only klatch changes.
 .PHONY: upgrade
 upgrade: bin/klatch-older jar bin/applications/java ## upgrade the nodes and then the three clients under load, and roll back (FROM=COMMIT)
 	$(call need,haproxy node clients/node/node_modules bin/python/installed)
 	mkdir bin/older/bin && ln -s $(CURDIR)/bin/java bin/older/bin/ && ln -s $(CURDIR)/clients/node/node_modules bin/older/clients/node/
-	cp bin/older/clients/node/package.json bin/older/clients/node/lib/
-	npm install --silent --omit=dev --omit=peer --no-package-lock --ignore-scripts --prefix bin/older/clients/node/lib
-	MAVEN_ARGS=-Dchangelist= $(MAKE) -C bin/older jar bin/applications/java
+	$(MAKE) -C bin/older jar bin/applications/java
 	$(E2E) -timeout 30m -run '^TestUpgrade$$' -v ./applications $(ARGS)
 
 # The driver limits its own parallelism, and bounds each of its waits.
