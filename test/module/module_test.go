@@ -32,12 +32,16 @@ func TestMakeModuleRenamesEverything(t *testing.T) {
 		}
 		return string(output)
 	}
+	modules := []string{".", "session/gin", "session/echo", "session/echov4", "examples", "test"}
+	for _, module := range modules { // downloads the dependencies, since the commands below are offline
+		run("env", "GOPROXY="+os.Getenv("GOPROXY"), "go", "list", "-C", module, "-deps", "-test", "./...")
+	}
 	run("make", "module", "PATH="+address)
 
 	// go list catches imports of nonexistent packages, including in tests. Compiling everything would take minutes, so
 	// build only the root package.
 	run("go", "build", ".")
-	for _, module := range []string{".", "session/gin", "session/echo", "session/echov4", "examples", "test"} {
+	for _, module := range modules {
 		for imported := range strings.Lines(run("go", "list", "-C", module, "-deps", "-test", "./...")) {
 			if strings.HasPrefix(imported, "klatch") {
 				t.Errorf("a package in %q still imports %s", module, imported)
