@@ -48,7 +48,9 @@ func TestOverloadOfCaches(t *testing.T) {
 			return f.lease(n * floodBatch)
 		}},
 		// A node allows two connections per MiB. One in 64 requests gets the leases for which the others wait.
-		{"API/waiters", 512, 10_000, flooded.misses, func(f flooded, n int) error { return f.lease(n / 64 * floodBatch) }},
+		{"API/waiters", 512, 10_000, flooded.misses, func(f flooded, n int) error {
+			return f.lease(n / 64 * floodBatch)
+		}},
 
 		{"client/keys", 16, 2000, flooded.valueBytes, func(f flooded, n int) error {
 			return f.page(n, "many=1&keys="+strings.Join(scopes(n*floodBatch), ","))
