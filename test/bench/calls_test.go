@@ -180,22 +180,25 @@ type callTimes map[string][]float64
 
 func compareCalls(b *testing.B, f framework) {
 	redis := testcluster.StartRedis(b)
-	store := cmp.Or(*callsStore, defaultStore(b, *nodes))
-	cluster := startCluster(b, *nodes, store, func(*testcluster.Node) []string { return nil })
+	sites := []cachingSite{f.start(b, "Redis", inRedis, nil, "REDIS_URL=redis://"+redis.Address)}
+	if *callsStore != "" && *before != "" {
+		b.Fatal("-store cannot be combined with -before, because two clusters cannot share a store")
+	}
+	for _, build := range builds(b) {
+		cluster := build.start(b, *nodes, cmp.Or(*callsStore, defaultStore(b, *nodes)))
+		sites = append(sites, f.start(b, build.name, inKlatch, nil, "KLATCH_NODES="+nodeURLs(cluster)))
+	}
 	var callers []*caller
-	for _, s := range []cachingSite{
-		f.start(b, "Redis", inRedis, nil, "REDIS_URL=redis://"+redis.Address),
-		f.start(b, "klatch", inKlatch, nil, "KLATCH_NODES="+nodeURLs(cluster)),
-	} {
+	for _, s := range sites {
 		callers = append(callers, &caller{name: s.name, client: s.connect(b, 0)})
 	}
 	scripts := callScripts(b, f)
-	results := make([][2]callTimes, len(scripts)) // by script and caller
+	results := make([][]callTimes, len(scripts)) // by script and caller
 	for i, s := range scripts {
-		for j, c := range callers {
+		for _, c := range callers {
 			c.run(b, s.prepare, callTimes{})
 			c.repeat(b, s, f.warmUpTime()/time.Duration(len(scripts)))
-			results[i][j] = callTimes{}
+			results[i] = append(results[i], callTimes{})
 		}
 	}
 	for b.Loop() {
@@ -213,19 +216,28 @@ func compareCalls(b *testing.B, f framework) {
 
 // printCalls prints medians over the rounds. Both sides subtract the baseline on Redis, so that klatch's times include
 // what its middleware costs a request without any call.
-func printCalls(b *testing.B, scripts []script, results [][2]callTimes) {
+func printCalls(b *testing.B, scripts []script, results [][]callTimes) {
 	table := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "\t\t\tklatch ms\tRedis ms\tklatch ÷ Redis (quartiles; range)")
+	fmt.Fprint(table, "\t\t\tklatch ms\tRedis ms\tklatch ÷ Redis (quartiles; range)")
+	if *before != "" {
+		fmt.Fprint(table, "\tbefore ms\tbefore ÷ klatch (quartiles; range)")
+	}
+	fmt.Fprintln(table)
 	for i, s := range scripts {
-		onRedis, onKlatch := results[i][0], results[i][1]
+		onRedis, onKlatch := results[i][0], results[i][len(results[i])-1]
 		baseline := onRedis[s.baseline.name]
 		for _, step := range s.steps {
 			if step.name == "" {
 				continue
 			}
 			klatch, redis := differences(onKlatch[step.name], baseline), differences(onRedis[step.name], baseline)
-			fmt.Fprintf(table, "\t%s\t%s\t%.2f\t%.2f\t%s\n",
+			fmt.Fprintf(table, "\t%s\t%s\t%.2f\t%.2f\t%s",
 				s.name, step.name, median(klatch), median(redis), spread(ratios(klatch, redis)))
+			if *before != "" {
+				earlier := differences(results[i][1][step.name], baseline)
+				fmt.Fprintf(table, "\t%.2f\t%s", median(earlier), spread(ratios(earlier, klatch)))
+			}
+			fmt.Fprintln(table)
 		}
 	}
 	check(b, table.Flush())

@@ -11,7 +11,8 @@ import (
 
 var (
 	before = flag.String("before", "", "absolute `path` of another klatch binary, to compare with")
-	nodes  = flag.Int("nodes", 1, "cluster size for Speed, Sizes, LargeSessions, Calls and Cost/light: 1, or 3 or more")
+	nodes  = flag.Int("nodes", 1,
+		"cluster size for Speed, Sizes, LargeSessions, Calls, CacheWrites, CacheStalls and Cost/light: 1, or 3 or more")
 )
 
 // build is a klatch binary.
@@ -24,6 +25,14 @@ func builds(b *testing.B) []build {
 		return []build{current}
 	}
 	return []build{{"before", *before}, current}
+}
+
+// start starts a cluster of this build, as [startCluster] does.
+func (bd build) start(b *testing.B, size int, store string, flags ...string) testcluster.Cluster {
+	return startCluster(b, size, store, func(n *testcluster.Node) []string {
+		n.Program = bd.path
+		return flags
+	})
 }
 
 // embedded selects the embedded store in place of a store URL.

@@ -101,10 +101,12 @@ func startRealSites(b *testing.B, f framework) (sites []*realSite) {
 	for _, k := range []struct {
 		name  string
 		nodes int
-	}{{"klatch, 1 node", 1}, {"klatch, 3 nodes", 3}} {
-		cluster, l := startKlatch(b, k.nodes), new(link)
-		const noDiscovery = "KLATCH_DISCOVERY=false" // the nodes' own addresses would bypass the link
-		add(l, k.name, inKlatch, pids(cluster), l.toNodes(b, cluster), noDiscovery)
+	}{{"1 node", 1}, {"3 nodes", 3}} {
+		for _, build := range builds(b) {
+			cluster, l := build.start(b, k.nodes, defaultStore(b, k.nodes)), new(link)
+			const noDiscovery = "KLATCH_DISCOVERY=false" // the nodes' own addresses would bypass the link
+			add(l, build.name+", "+k.name, inKlatch, pids(cluster), l.toNodes(b, cluster), noDiscovery)
+		}
 	}
 	return sites
 }

@@ -48,8 +48,8 @@ ReplicationCost)
 	for dir in $dirs; do
 		benchtime=3s
 		[ "$dir" != test/bench/ ] || benchtime=15x # rounds
-		[[ ! $name =~ ^(RealPage|Calls) ]] || benchtime=7x
-		[[ ! $name =~ ^(CacheChurn|Fleet|Losses|Millions) ]] || benchtime=1x
+		[[ ! $name =~ ^(RealPage|Calls|CacheWrites) ]] || benchtime=7x
+		[[ ! $name =~ ^(CacheCapacity|CacheChurn|CacheStalls|Fleet|Losses|Millions) ]] || benchtime=1x
 		run "$dir" "$name" -v -benchtime $benchtime "$@"
 	done
 	;;

@@ -16,7 +16,7 @@ import (
 	"klatch/internal/testkit/testcluster"
 )
 
-var profiles = flag.String("profiles", "", "absolute `directory` for CPU profiles of Speed, and of logins in Network")
+var profiles = flag.String("profiles", "", "absolute `directory` for CPU profiles of Speed, CacheWrites and Network")
 
 // BenchmarkSpeed measures cache hits against nginx, and session reads and saves through the HTTP API. In a cluster, the
 // first node takes the load, and the CPU time is that of all nodes.
