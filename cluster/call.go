@@ -84,7 +84,7 @@ func newCalls(parts *shared) *calls {
 
 // Invoke implements [Caller]. Use [Call] instead.
 func (c *Cluster) Invoke(ctx context.Context, member string, method MethodSpec, request []byte) ([]byte, error) {
-	if len(request) > maxRequestBytes {
+	if !method.Private && len(request) > maxRequestBytes {
 		return nil, fmt.Errorf("the request has %d bytes, at most %d are allowed", len(request), maxRequestBytes)
 	}
 	if member == c.self.Node && c.attached.Load() {
@@ -97,6 +97,12 @@ func (c *Cluster) Invoke(ctx context.Context, member string, method MethodSpec, 
 	to := c.members.named(member)
 	if to == nil {
 		return nil, fmt.Errorf("%w: no live member has this name", ErrUnreachable)
+	}
+	if method.Private {
+		if err := checkPrivateSize(request); err != nil {
+			return nil, err
+		}
+		return c.peerStreams.invokePrivate(ctx, to.sender, method.Name, request)
 	}
 	if err := c.admit(ctx, to.sender, method); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUnreachable, err)

@@ -147,6 +147,9 @@
 //
 // Together with [Owner], which assigns each key to a member, this lets a cluster load a missing value once.
 //
+// The calls of a [MethodSpec.Private] method bypass the bus. They share one more connection to each peer, which is
+// opened on demand, and is as secure as a stream.
+//
 // # Streams
 //
 // [Cluster.Send] is for payloads that are too large for the bus, and whose loss does no harm. Each node keeps a second

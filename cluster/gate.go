@@ -40,6 +40,9 @@ func (s *shared) admit(ctx context.Context, peer proto.Sender, method MethodSpec
 // serveAdmitted runs the handler of a peer's request, unless the gate refuses it.
 func (c *calls) serveAdmitted(ctx context.Context, m proto.Request) ([]byte, error) {
 	if h, known := c.mux.handlers[m.Method]; known {
+		if h.spec.Private {
+			return nil, unknownMethod(m.Method)
+		}
 		if err := c.admit(ctx, m.From, h.spec); err != nil {
 			return nil, err
 		}

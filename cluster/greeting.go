@@ -7,6 +7,7 @@ import (
 	"errors"
 	"net"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -21,11 +22,11 @@ const (
 	maxAccepted = 2048
 )
 
-// greeting is the first message on a bus connection or a stream.
+// greeting is the first message on a bus connection, a stream, or a connection for private calls.
 type greeting struct {
-	kind byte   // kindBus or kindStream
+	kind byte   // kindBus, kindStream or kindPrivate
 	to   uint64 // target incarnation
-	from uint64 // dialing incarnation; only for a stream
+	from uint64 // dialing incarnation; not for a bus connection
 }
 
 // The replies to the greeting of a bus connection.
@@ -45,7 +46,7 @@ func (g greeting) seal(guard *guard) []byte {
 
 // decodeGreeting returns false if message is not a greeting.
 func decodeGreeting(message []byte) (g greeting, ok bool) {
-	if len(message) < 17 || message[0] != kindBus && message[0] != kindStream {
+	if len(message) < 17 || !slices.Contains([]byte{kindBus, kindStream, kindPrivate}, message[0]) {
 		return g, false
 	}
 	return greeting{message[0], binary.BigEndian.Uint64(message[1:]), binary.BigEndian.Uint64(message[9:])}, true
@@ -107,6 +108,8 @@ func (c *Cluster) accept(conn net.Conn, hello greeting) bool {
 			_, _ = conn.Write([]byte{greetingRefused})
 		case hello.kind == kindStream:
 			c.peerStreams.receive(hello.from, conn)
+		case hello.kind == kindPrivate:
+			c.peerStreams.servePrivate(hello.from, conn, c.calls.mux)
 		default:
 			c.readFrames(conn)
 		}

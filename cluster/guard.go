@@ -33,6 +33,7 @@ const (
 	kindStream  = 201 // the greeting of a stream
 	kindMessage = 202 // a frame with a proto.Message
 	kindPacket  = 203 // a frame with one of memberlist's packets
+	kindPrivate = 204 // the greeting of a connection for private calls
 )
 
 // maxStreamBytes is the maximum size of an incoming TCP message.

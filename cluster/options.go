@@ -101,7 +101,8 @@ type Services struct {
 	// Removed is called on each member when [Cluster.RemoveMember] removes a node. It is optional, and must not block.
 	Removed func(name string)
 	// PeerKey returns a member's [Cluster.PublicKey], from a source that the gossip keys cannot alter. It is required
-	// with Channels. It is called for each new member until it succeeds, one call at a time and at most 50 per second.
+	// with Channels and private methods. It is called for each member until it succeeds, one call at a time and at most
+	// 50 per second.
 	PeerKey func(context.Context, proto.Sender) (ed25519.PublicKey, error)
 }
 

@@ -28,6 +28,10 @@ type MethodSpec struct {
 	// AnyMember exempts the method from [Services.Gate]. Set it only for invalidations, and for what an operator needs
 	// to diagnose and stop a node that cannot use the store.
 	AnyMember bool
+	// Private sends the call over a connection that is authenticated like a stream, so that the gossip keys can neither
+	// read nor forge it. It may have up to [MaxPrivateBytes], and delays no notification. Its handler may wait without
+	// [Detach]. AckTimeout and AnyMember do not apply.
+	Private bool
 }
 
 // Caller is the transport under [Call]. [Cluster] implements it.
@@ -152,7 +156,9 @@ func Detach(ctx context.Context) error {
 
 func encode(v any) ([]byte, error) {
 	var buf bytes.Buffer
-	e := msgpack.NewEncoder(&buf)
+	e := msgpack.GetEncoder()
+	defer msgpack.PutEncoder(e)
+	e.Reset(&buf)
 	e.SetCustomStructTag("json")
 	e.UseCompactInts(true)
 	if err := e.Encode(v); err != nil {

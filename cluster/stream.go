@@ -80,6 +80,8 @@ type streamPeer struct {
 
 	opening context.Context // done once the first frame has arrived, or after openWithin
 	opened  context.CancelFunc
+
+	client *privateClient // nil before the first private call
 }
 
 func (c *Cluster) newPeerStreams() *peerStreams {
@@ -99,7 +101,7 @@ func (c *Cluster) newPeerStreams() *peerStreams {
 func (s *peerStreams) track(p *peer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.handlers) > 0 && p.meta.Channels != 0 {
+	if s.peerKey != nil {
 		s.trackLocked(p, &pinnedKey{known: make(chan struct{})})
 	}
 }
@@ -115,7 +117,9 @@ func (s *peerStreams) trackLocked(p *peer, key *pinnedKey) {
 	tracked.ctx, tracked.cancel = context.WithCancel(context.Background())
 	tracked.opening, tracked.opened = context.WithTimeout(tracked.ctx, openWithin)
 	s.peers[p.sender] = tracked
-	s.tasks.Go(func() { s.keepSending(tracked) })
+	if len(s.handlers) > 0 && p.meta.Channels != 0 {
+		s.tasks.Go(func() { s.keepSending(tracked) })
+	}
 }
 
 // leave closes the streams of a former member.

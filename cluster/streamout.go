@@ -186,7 +186,7 @@ func (s *peerStreams) send(p streamPeer, conn net.Conn) (opened bool) {
 	defer conn.Close()
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	stream, err := s.greet(p, conn)
+	stream, err := s.greet(p, conn, kindStream)
 	if err != nil {
 		return false
 	}
@@ -232,8 +232,8 @@ func (s *peerStreams) send(p streamPeer, conn net.Conn) (opened bool) {
 }
 
 // greet performs the sender's part of the handshake.
-func (s *peerStreams) greet(p streamPeer, conn net.Conn) (*streamConn, error) {
-	hello := greeting{kind: kindStream, to: p.sender.Incarnation, from: s.self.Incarnation}
+func (s *peerStreams) greet(p streamPeer, conn net.Conn, kind byte) (*streamConn, error) {
+	hello := greeting{kind: kind, to: p.sender.Incarnation, from: s.self.Incarnation}
 	if err := conn.SetDeadline(time.Now().Add(streamTimeout)); err != nil {
 		return nil, err
 	}
