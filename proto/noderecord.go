@@ -1,5 +1,11 @@
 package proto
 
+import (
+	"math"
+	"strconv"
+	"strings"
+)
+
 // NodeRecord is a node's liveness record in the store.
 type NodeRecord struct {
 	Incarnation uint64
@@ -10,7 +16,18 @@ type NodeRecord struct {
 	// Renewed is the node's wall clock when it wrote the record, in decimal Unix milliseconds; encrypted if the store
 	// is.
 	Renewed string
+	Caching Caching
 }
+
+// Caching says how a node with the HTTP API takes part in the application caches.
+type Caching uint8
+
+// The values of NodeRecord.Caching.
+const (
+	CachingWithoutRoster Caching = iota // a node of release 0.4 or earlier
+	CachingWithGossip
+	CachingWithoutGossip
+)
 
 // APIEndpoint is where clients reach a node's HTTP API.
 type APIEndpoint struct {
@@ -28,7 +45,7 @@ type NodeIndex struct {
 }
 
 const (
-	nodeRecordFields = 7
+	nodeRecordFields = 8
 	nodeIndexFields  = 4
 	nodeSchema       = 1
 )
@@ -49,6 +66,21 @@ func SecretsKey(tenant string) Key { return Key{Tenant: tenant, Kind: KindNode, 
 // KeysInUseKey returns the key of the record that lists the IDs of the keys that records may be encrypted with.
 func KeysInUseKey(tenant string) Key { return Key{Tenant: tenant, Kind: KindNode, ID: "#keys"} }
 
+// RosterKey returns the key of the record that says which nodes serve the application caches.
+func RosterKey(tenant string) Key { return Key{Tenant: tenant, Kind: KindNode, ID: "#roster"} }
+
+const savedCachePrefix = "#saved-cache-"
+
+// SavedCacheKey returns the key of one part of the application caches' values, which the last node saves when it stops.
+func SavedCacheKey(tenant string, part int) Key {
+	return Key{Tenant: tenant, Kind: KindNode, ID: savedCachePrefix + strconv.Itoa(part)}
+}
+
+// IsSavedCache reports whether k is a result of [SavedCacheKey].
+func (k Key) IsSavedCache() bool {
+	return k.Kind == KindNode && strings.HasPrefix(k.ID, savedCachePrefix)
+}
+
 // Encode returns the msgpack encoding.
 func (r NodeRecord) Encode() []byte { return EncodeRecord(r.wire, 0) }
 
@@ -65,6 +97,7 @@ func (r *NodeRecord) wire(c *Codec) {
 	c.String(&r.API.Address)
 	c.String(&r.API.ServerName)
 	c.String(&r.Renewed)
+	Clamped(c, &r.Caching, math.MaxUint8)
 }
 
 // Encode returns the msgpack encoding.

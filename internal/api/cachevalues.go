@@ -37,7 +37,7 @@ func (c Call) readWithValues(v any, req *appcache.FillRequest) error {
 			return problem.BadRequest(`The "length" of item %d must take the place of its "value", and that many `+
 				`bytes must follow the first line of a body of type %s. No changes were made.`, i, valuesType)
 		}
-		item.Value = bytes.Clone(values[:item.Length]) // the owner keeps it, and must not keep the whole body
+		item.Value = bytes.Clone(values[:item.Length]) // the leader keeps it, and must not keep the whole body
 		values = values[item.Length:]
 	}
 	if len(values) > 0 {

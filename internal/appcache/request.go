@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 	"unicode"
 	"unicode/utf8"
 
@@ -17,12 +16,11 @@ import (
 // The limits of a request.
 const (
 	MaxNameBytes = 128 // of an application or a cache
-	// MaxKeys limits the keys of a get, a fill or a put, and the caches in a check's Hits. A put purges two scopes for
-	// each key, and they must fit into one write.
+	// MaxKeys limits the keys of a get, a fill or a put, and the caches in a check's Hits.
 	MaxKeys       = 500
 	MaxTags       = 256       // of one value
 	MaxValueBytes = 901 << 10 // 900 KiB, and room for a client's signature
-	// maxItemsBytes limits all values and tags of a request, so that it fits into one call to a peer.
+	// maxItemsBytes limits all values and tags of a request.
 	maxItemsBytes = 960 << 10
 	// MaxBodyBytes limits a request's JSON, in which the values are base64, and each item has some other fields.
 	MaxBodyBytes = maxItemsBytes*4/3 + 64<<10
@@ -98,6 +96,13 @@ func (r CheckRequest) validate() error {
 	return validateName("application", r.Application)
 }
 
+// InvalidateRequest purges keys, tags or whole caches.
+type InvalidateRequest struct {
+	Scopes []string `json:"scopes"`
+	// Caches has the scope of each cache that Scopes belong to. Clients of release 0.4 send it, and it has no effect.
+	Caches []string `json:"caches"`
+}
+
 func (r InvalidateRequest) validate() error {
 	if err := validateScopes("scopes", r.Scopes, 1, purge.MaxScopes); err != nil {
 		return err
@@ -127,19 +132,16 @@ type GetRequest struct {
 	Keys []string `json:"keys"` // their scopes
 	// Wait lets the reply wait for up to a second, if other clients are loading all of the keys.
 	Wait bool `json:"wait"`
-	// Version is 2 if the client understands [Item.Integer] and [Item.Private]. Any other client may keep each value
-	// that it gets, and an integer is a miss for it.
+	// Version must be 2, which says that the client understands [Item.Integer] and [Item.Private].
 	Version int `json:"version"`
 }
-
-func (r GetRequest) understandsWrites() bool { return r.Version >= 2 }
 
 func (r GetRequest) validate() error {
 	if err := validateScopes("keys", r.Keys, 1, MaxKeys); err != nil {
 		return err
 	}
-	if r.Version < 0 || r.Version > 2 {
-		return fmt.Errorf("%w: version must be 1 or 2", ErrInvalid)
+	if r.Version != 2 {
+		return fmt.Errorf("%w: version must be 2; upgrade a client from before release 0.4", ErrInvalid)
 	}
 	return r.Header.validate()
 }
@@ -194,10 +196,8 @@ func (f Fill) isShared() bool { return len(f.Value) > 0 || f.Integer != nil }
 // hasResult reports whether the load has succeeded.
 func (f Fill) hasResult() bool { return f.isShared() || len(f.Digest) > 0 }
 
-// expires returns the end of f's TTL.
-func (f Fill) expires(now time.Time) time.Time {
-	return now.Add(time.Duration(min(f.TTL, maxTTL.Milliseconds())) * time.Millisecond)
-}
+// ttl returns f's TTL in milliseconds, up to maxTTL.
+func (f Fill) ttl() int64 { return min(f.TTL, maxTTL.Milliseconds()) }
 
 func (f Fill) validate() error {
 	switch {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"klatch/internal/telemetry/metrics"
 )
@@ -16,15 +17,19 @@ const maxNames, maxLabels = 256, 512
 // Other stands for the caches that are beyond a node's limit for names.
 var Other = Name{"(other)", "(other)"}
 
-// figures are the counters of one cache on this node. The node that a client calls counts the reads, and the owner of a
-// key counts the rest.
+// figures are the counters of one cache on this node. The node that a client calls counts the reads, the leader the
+// fills, and each holder its entries.
 type figures struct {
-	name Name
-
 	localHits, sharedHits, misses atomic.Uint64
 	stored, dropped               atomic.Uint64 // fills
 	entries, bytes                atomic.Int64
 	used                          bool // since the last sweep; guarded by names.mu
+}
+
+// count adds or removes an entry.
+func (f *figures) count(entries int64, size int) {
+	f.entries.Add(entries)
+	f.bytes.Add(entries * int64(size))
 }
 
 func (f *figures) countReads(items []Item) {
@@ -42,6 +47,8 @@ func (f *figures) countReads(items []Item) {
 type names struct {
 	checks            atomic.Uint64
 	refetches, resets atomic.Uint64 // the checks with CheckReply.Everything, and with CheckReply.Reset
+	evictions         [classes]atomic.Uint64
+	evictedSmall      atomic.Pointer[time.Time] // the latest eviction of smallClass
 
 	mu       sync.Mutex // guards byTenant
 	byTenant map[string]map[Name]*figures
@@ -62,10 +69,29 @@ func (n *names) of(tenant string, name Name) *figures {
 		name = Other
 	}
 	if caches[name] == nil {
-		caches[name] = &figures{name: name}
+		caches[name] = new(figures)
 	}
 	caches[name].used = true
 	return caches[name]
+}
+
+func (n *names) countEviction(of class, now time.Time) {
+	n.evictions[of].Add(1)
+	if of == smallClass {
+		n.evictedSmall.Store(&now)
+	}
+}
+
+// zeroEntries notes that the node has dropped all of its values.
+func (n *names) zeroEntries() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, caches := range n.byTenant {
+		for _, f := range caches {
+			f.entries.Store(0)
+			f.bytes.Store(0)
+		}
+	}
 }
 
 // sweep makes room for a tenant's new names, if there is none, by forgetting those that are empty and unused.
@@ -83,13 +109,10 @@ func (n *names) sweep() {
 	}
 }
 
-// removeTenant removes the statistics of a tenant's caches, and reports whether it had any.
-func (n *names) removeTenant(tenant string) bool {
+func (n *names) removeTenant(tenant string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	_, had := n.byTenant[tenant]
 	delete(n.byTenant, tenant)
-	return had
 }
 
 // ofTenant returns the figures of a tenant's caches, in a new map.
@@ -120,31 +143,49 @@ func (n *names) byLabel() map[Name][]*figures {
 // Summary describes this node's part of a cache.
 type Summary struct {
 	Name
-	Entries, Bytes uint64 // of the keys that this node owns
+	Entries, Bytes uint64 // zero on the backup, so that the summaries of all nodes add up
 	Hits, Misses   uint64 // of the clients that call this node; a miss runs a load function
 }
 
 // Summaries returns a summary of each of a tenant's caches, in no particular order.
 func (s *Service) Summaries(tenant string) (all []Summary) {
+	role, _ := s.Status()
 	for name, f := range s.names.ofTenant(tenant) {
-		all = append(all, Summary{
-			Name: name, Entries: uint64(f.entries.Load()), Bytes: uint64(f.bytes.Load()),
-			Hits: f.localHits.Load() + f.sharedHits.Load(), Misses: f.misses.Load(),
-		})
+		one := Summary{Name: name, Hits: f.localHits.Load() + f.sharedHits.Load(), Misses: f.misses.Load()}
+		if role == Leader || role == Apart {
+			one.Entries, one.Bytes = uint64(f.entries.Load()), uint64(f.bytes.Load())
+		}
+		all = append(all, one)
 	}
 	return all
 }
 
-// Bytes returns the approximate memory of all values and leases.
-func (s *Service) Bytes() uint64 { return s.owner.bytes() }
-
 // WriteMetrics writes the metrics of all caches. Caches of different tenants with the same names are added up.
 func (s *Service) WriteMetrics(out metrics.Writer) {
+	own, copies := s.Status()
+	for _, role := range []Role{Leader, Backup, Member, Apart} {
+		has := 0.0
+		if role == own {
+			has = 1
+		}
+		out.Gauge("klatch_application_cache_role",
+			"1 for this node's role in the application caches: leader, backup, member, or apart (without gossip).",
+			has, "role", string(role))
+	}
+	out.Gauge("klatch_application_cache_copies",
+		"Nodes that have all written values of the application caches. With 1, there is no backup.", float64(copies))
+	evictions := metrics.Counts{}
+	for c, name := range classNames {
+		evictions[name] = s.names.evictions[c].Load()
+	}
+	out.Counters("klatch_application_cache_evictions_total",
+		"Values evicted from the application caches on this node, by kind: load, or a large or small written one.",
+		"kind", evictions)
 	out.Counter("klatch_application_cache_checks_total",
 		"Calls that ask what has been invalidated in the application caches.", s.names.checks.Load())
 	out.Counters("klatch_application_cache_flushes_total",
 		"Checks after which a process drops all of its values, by kind: refetch (too much has been invalidated to "+
-			"list it) or reset (the store is another one, or has gone back).",
+			"list it) or reset (the nodes have lost the log of invalidations).",
 		"kind", metrics.Counts{"refetch": s.names.refetches.Load(), "reset": s.names.resets.Load()})
 	for name, all := range s.names.byLabel() {
 		reads, fills := metrics.Counts{}, metrics.Counts{}

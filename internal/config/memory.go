@@ -19,8 +19,6 @@ const (
 	bufferPart  = 8
 	inUsePart   = 8
 	timerPart   = 16
-	// The near cache gives up as much as the application caches use of this part.
-	applicationCachePart = 8
 )
 
 // minUnshared is what the shared part leaves of a small node's memory, much of which goes to fixed costs.
@@ -71,7 +69,6 @@ func (c *Config) RuntimeMemory(machine, limit uint64) uint64 {
 func (c *Config) divideMemory() {
 	c.BufferBytes = int64(c.Memory / bufferPart)
 	c.InUseBytes = int64(c.Memory / inUsePart)
-	c.ApplicationCacheBytes = c.Memory / applicationCachePart
 	c.MaxTimers = int(c.Memory / timerPart / timerBytes)
 
 	left := min(c.Memory/sharedPart, c.Memory-min(c.Memory, minUnshared))
@@ -79,4 +76,7 @@ func (c *Config) divideMemory() {
 		left -= min(left, section.TakeMemory(c.Memory))
 	}
 	c.Near.MaxBytes = max(left, c.Memory/minNearPart)
+	// The application caches share the near cache's part. One node holds all of their values, so they need more than a
+	// small or crowded node's near cache has.
+	c.ApplicationCacheBytes = max(c.Near.MaxBytes, c.Memory/8*3)
 }

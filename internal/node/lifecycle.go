@@ -30,8 +30,8 @@ import (
 //
 // It stops in another order than the reverse, because no write may be lost or go unannounced:
 //
-//  1. Report not ready. If the stop is planned, keep serving until the load balancers have noticed, and then hand the
-//     application caches' values over to the peers.
+//  1. Report not ready. If the stop is planned, keep serving until the load balancers have noticed, and until the
+//     application caches' values are safe: at the peers, or else in the store.
 //  2. Finish the requests in flight, and end the background tasks.
 //  3. Close the services. They release their locks, for which they need the store and the peers.
 //  4. Leave the cluster. After that, a write would invalidate no peer's cache.
@@ -237,9 +237,7 @@ func (n *Node) becomeReady(ctx context.Context) {
 		return
 	}
 	n.checkCluster()
-	if err := n.appCaches.Join(ctx); err != nil && ctx.Err() == nil {
-		n.logger.Info("some values of the application caches have not moved to this node", zap.Error(err))
-	}
+	n.appCaches.Join(ctx)
 	if n.state.CompareAndSwap(uint32(proto.Joining), uint32(proto.Ready)) {
 		n.cluster.SetState(proto.Ready)
 		if n.Draining() { // draining began concurrently
@@ -255,10 +253,10 @@ func (n *Node) supervise(wanted context.Context) {
 	defer close(n.done)
 	select {
 	case <-wanted.Done():
-		n.drain(true)
+		n.result = n.drain(true)
 	case waitForBalancers := <-n.leaving:
 		n.cause = errToldToLeave
-		n.drain(waitForBalancers)
+		n.result = n.drain(waitForBalancers)
 	case n.cause = <-n.failure:
 		n.result = n.cause
 		if n.config.Application { // the program may never call Err
@@ -271,7 +269,7 @@ func (n *Node) supervise(wanted context.Context) {
 }
 
 // drain is the first phase of a planned stop.
-func (n *Node) drain(waitForBalancers bool) {
+func (n *Node) drain(waitForBalancers bool) error {
 	n.BeginDrain()
 	if waitForBalancers && n.config.DrainGrace > 0 {
 		n.logger.Info("draining: failing /readyz and serving until the grace period ends",
@@ -281,9 +279,7 @@ func (n *Node) drain(waitForBalancers bool) {
 		case <-n.leaving: // a second leave request skips the grace period
 		}
 	}
-	if err := n.appCaches.Leave(context.Background()); err != nil {
-		n.logger.Info("some values of the application caches have not moved to other nodes", zap.Error(err))
-	}
+	return n.appCaches.Leave(context.Background())
 }
 
 // stop runs the remaining phases. It goes on after an error.
@@ -362,6 +358,7 @@ func (n *Node) BeginDrain() {
 	n.sessions.StopWatches()
 	n.setState(proto.Draining)
 	n.cluster.SetState(proto.Draining)
+	n.appCaches.BeginLeave()
 	if leaver, ok := n.storage.driver.(store.Leaver); ok {
 		leaver.BeginLeave()
 	}

@@ -180,6 +180,7 @@ func (n *Node) startLiveness() {
 		Address:     n.cluster.Address(),
 		PublicKey:   n.cluster.PublicKey(),
 		API:         n.apiEndpoint(),
+		Caching:     n.caching(),
 		Keys:        n.storage.keys.get,
 		Incarnation: n.cluster.Incarnation,
 		Report:      n.cluster.SetRegisteredNodes,

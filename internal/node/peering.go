@@ -124,16 +124,18 @@ func (n *Node) peering() *embedding.Peering {
 }
 
 // yieldMemory shrinks the near cache by what shares its memory, until ctx is done. That is the embedded store's key
-// index, which cannot evict, and the application caches, which should cost nothing on a node that has none.
+// index, which cannot evict, and what the application caches keep. Those also get what the near cache does not use.
 func (n *Node) yieldMemory(ctx context.Context) {
 	embedded, hasIndex := n.storage.driver.(store.Peered)
 	for clock.AwaitTick(ctx, time.Second) == nil {
-		bytes := n.appCaches.Bytes()
+		index := uint64(0)
 		if hasIndex {
 			measures, _ := embedded.Measure() // zero if this node holds no data
-			bytes += uint64(measures.IndexBytes)
+			index = uint64(measures.IndexBytes)
 		}
-		n.records.YieldMemory(bytes)
+		shared := n.config.ApplicationCacheBytes
+		spare := shared - min(shared, index+n.records.Stats().Bytes)
+		n.records.YieldMemory(index + n.appCaches.ShareMemory(spare))
 	}
 }
 

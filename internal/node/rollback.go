@@ -52,6 +52,7 @@ func (r *rollbacks) handle(event rollback.Event) {
 		r.services.logger.Info("the store has restarted or failed over; dropped the cached records")
 		return
 	}
+	r.services.appCaches.RolledBack()
 	r.count.Add(1)
 }
 

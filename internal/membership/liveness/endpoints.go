@@ -14,9 +14,10 @@ const endpointAge = time.Minute
 // store, which the cluster secret alone cannot forge.
 type Endpoint struct {
 	proto.APIEndpoint
-	Node   proto.Sender
-	Gossip string    // the node's cluster address
-	period time.Time // when it was read, truncated to endpointAge, so that all endpoints expire together
+	Node    proto.Sender
+	Gossip  string // the node's cluster address
+	Caching proto.Caching
+	period  time.Time // when it was read, truncated to endpointAge, so that all endpoints expire together
 }
 
 // Endpoints returns the endpoints of the live nodes that serve the API, including this node's. It does no I/O: the
@@ -27,6 +28,25 @@ func (m *Monitor) Endpoints() []Endpoint {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Clone(*known), func(e Endpoint) bool { return e.Address == "" })
+}
+
+// Caching returns how each node of [Monitor.Endpoints] takes part in the application caches. It returns nil unless this
+// node has read the records of all live nodes.
+func (m *Monitor) Caching() map[proto.Sender]proto.Caching {
+	known := m.endpoints.Load()
+	if known == nil {
+		return nil
+	}
+	all := map[proto.Sender]proto.Caching{}
+	for _, e := range *known {
+		if e.Node.Node == "" {
+			return nil
+		}
+		if e.Address != "" {
+			all[e.Node] = e.Caching
+		}
+	}
+	return all
 }
 
 // followEndpoints updates the endpoints after each check. It has its own goroutine, so that it never delays a check.
@@ -53,7 +73,7 @@ func (m *Monitor) readEndpoints(alive []proto.Sender, known []Endpoint) []Endpoi
 			all[i] = known[j]
 		}
 		if node == m.opts.Self {
-			all[i] = Endpoint{APIEndpoint: m.opts.API(), Node: node, Gossip: m.opts.Address}
+			all[i] = Endpoint{APIEndpoint: m.opts.API(), Node: node, Gossip: m.opts.Address, Caching: m.opts.Caching}
 		} else if all[i].Node != node || !all[i].period.Equal(period) {
 			due = append(due, node.Node)
 		}
@@ -66,7 +86,9 @@ func (m *Monitor) readEndpoints(alive []proto.Sender, known []Endpoint) []Endpoi
 		}
 		record, err := m.opts.Keys.decode(node.Node, stored.Value)
 		if err == nil && record.Incarnation == node.Incarnation {
-			all[i] = Endpoint{APIEndpoint: record.API, Node: node, Gossip: record.Address, period: period}
+			all[i] = Endpoint{
+				APIEndpoint: record.API, Node: node, Gossip: record.Address, Caching: record.Caching, period: period,
+			}
 		}
 	}
 	return all

@@ -55,7 +55,8 @@ type Options struct {
 	// PublicKey is published in this node's record, where its peers find it with [PublicKey].
 	PublicKey ed25519.PublicKey
 	// API returns the endpoint that this node publishes in its record. It is nil if the node does not serve the API.
-	API func() proto.APIEndpoint
+	API     func() proto.APIEndpoint
+	Caching proto.Caching // is published with API
 	// Keys returns the keys that encrypt and authenticate the addresses and public keys in the records. The rest of a
 	// record is plaintext, so that a node counts as alive whichever keys it has.
 	Keys Keys

@@ -35,6 +35,7 @@ func (m *Monitor) write(now time.Time) (store.CAS, error) {
 		}
 		if m.opts.API != nil {
 			api := m.opts.API()
+			record.Caching = m.opts.Caching
 			record.API.Address = string(keys.Seal(key, []byte(api.Address)))
 			record.API.ServerName = string(keys.Seal(key, []byte(api.ServerName)))
 		}

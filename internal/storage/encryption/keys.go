@@ -171,7 +171,7 @@ func keyID(stored []byte) string {
 }
 
 // exempt reports whether a record is never encrypted. Node records contain no user data, and CLI commands read them
-// without keys. The cluster secrets are the exception.
+// without keys. The cluster secrets and the saved values of the application caches are the exceptions.
 func exempt(record proto.Key) bool {
-	return record.Kind == proto.KindNode && record != proto.SecretsKey(record.Tenant)
+	return record.Kind == proto.KindNode && record != proto.SecretsKey(record.Tenant) && !record.IsSavedCache()
 }

@@ -76,6 +76,9 @@ var (
 	StoreKey       = Kind{"store-key", true}       // records are encrypted with a key that this node does not have
 
 	InvalidationsUnstored = Kind{"invalidations-unstored", false} // failed invalidations of a cache are being retried
+
+	CacheUnavailable = Kind{"cache-unavailable", false} // calls to the application caches find no leader
+	CacheFull        = Kind{"cache-full", false}        // the application caches have evicted small written values
 )
 
 // coreKinds lists the kinds above. Modules declare their own.
@@ -85,7 +88,7 @@ var coreKinds = []Kind{
 	StoreRestoring, StoreKey, StoreWaiting, StoreDegraded, DiskSlow, Isolated, StoreDown, StoreUnconfirmed,
 	MemberAway, NoQuorum, StoreReadOnly, StandbyMissing, StoreRolledBack, StoreCorrupt, StoreFull, MemberFailed,
 	QuotaFull, DiskLow, FilesLow, FileRefused, CPULow, NetworkFile, SettingsDiffer, StorePartial, StoreUnsafe,
-	InvalidationsUnstored, SpaceScarce, QuotasIgnored, CompactionDenied,
+	InvalidationsUnstored, SpaceScarce, QuotasIgnored, CompactionDenied, CacheUnavailable, CacheFull,
 }
 
 // Problem is an active problem on a node.

@@ -1,0 +1,95 @@
+package appcache
+
+import (
+	"errors"
+	"time"
+
+	"klatch/internal/telemetry/health"
+	"klatch/proto"
+)
+
+// This file tells operators how the caches are doing.
+
+const (
+	// A node reports for so long that a call has failed, and that it has evicted a small written value.
+	failureWarning, evictionWarning = time.Minute, 15 * time.Minute
+)
+
+var (
+	errOldNodes = errors.New("nodes of release 0.4 still serve them: upgrade or stop those")
+	errNoGossip = errors.New("this node has --gossip off, so it cannot reach their leader: turn gossip on")
+	errStopped  = errors.New("the node is shutting down")
+)
+
+// failure is a call that has found no leader.
+type failure struct {
+	at    time.Time
+	cause error
+}
+
+// Role is a node's part in the application caches.
+type Role string
+
+// The roles. A node that is no member has none.
+const (
+	Leader Role = "leader"
+	Backup Role = "backup"
+	Member Role = "member" // it answers checks, but has no values, or not all of them yet
+	Apart  Role = "apart"  // it is one of several nodes without gossip
+)
+
+// Status returns this node's role, and the number of nodes that have all written values.
+func (s *Service) Status() (_ Role, copies int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r := s.roster
+	switch rank := r.rank(s.opts.Self); {
+	case r.Apart && s.opts.Serves:
+		return Apart, 0
+	case rank < 0 || !s.replica.isComplete:
+		return "", r.Holders
+	case rank == 0:
+		return Leader, r.Holders
+	case rank < r.Holders:
+		return Backup, r.Holders
+	}
+	return Member, r.Holders
+}
+
+// obstacle returns why this node cannot serve the caches, however long a call waits. The caller holds s.mu.
+func (s *Service) obstacle() error {
+	r := s.roster
+	switch {
+	case s.stopped:
+		return errStopped
+	case s.hasOldNodes():
+		return errOldNodes
+	case !s.opts.Gossips && r.Holders > 0 && s.registered[r.Members[0].sender()] == proto.CachingWithGossip:
+		return errNoGossip
+	}
+	return nil
+}
+
+// reportProblems updates the node's problems. A node whose applications use no cache has none. The caller holds s.mu.
+func (s *Service) reportProblems(now time.Time) {
+	text := ""
+	v, failed := s.view.Load(), s.lastFailed.Load()
+	if failed != nil && now.Sub(failed.at) < failureWarning && (v.isDown || v.obstacle != nil) {
+		switch {
+		case v.obstacle != nil:
+			text = v.obstacle.Error()
+		case s.storeErr != nil:
+			text = "their members cannot change without the store: restore the connection to it"
+		case v.leader != "" && v.leader != s.opts.Self.Node:
+			text = "this node cannot use their leader " + v.leader + ": restore the connection to it, or stop it"
+		default:
+			text = failed.cause.Error()
+		}
+	}
+	s.opts.Problems.SetIf(text != "", health.CacheUnavailable, "calls to the application caches fail, because %s", text)
+
+	evicted := s.names.evictedSmall.Load()
+	s.opts.Problems.SetIf(evicted != nil && now.Sub(*evicted) < evictionWarning, health.CacheFull,
+		"the application caches are full of small written values, and have evicted some, which may be locks or "+
+			"counters: raise --memory on all nodes, or give such values shorter TTLs")
+}
