@@ -16,6 +16,7 @@ import (
 	"klatch/internal/loadgen"
 	"klatch/internal/testkit/testcluster"
 	"klatch/test/applications"
+	"klatch/test/cacheclient"
 )
 
 const (
@@ -29,7 +30,8 @@ const (
 type flooded struct {
 	*node
 	servers  []*applications.Server
-	position string // the JSON members with which a call names the latest epoch
+	writers  chan *cacheclient.Client // those that are idle
+	position string                   // the JSON members with which a call names the latest epoch
 }
 
 // TestOverloadOfCaches floods the application caches of a node, through its API and through the Node.js client. The
@@ -41,9 +43,15 @@ func TestOverloadOfCaches(t *testing.T) {
 		evidence          func(f flooded) float64 // rises if the flood reaches the caches
 		send              func(f flooded, n int) error
 	}{
-		// Without a limit, each of the first three would take more than the node's memory.
+		// Without a limit, each of the first five would take more than the node's memory.
 		{"API/keys", 16, 5000, flooded.valueBytes, flooded.fillKeys},
 		{"API/names", 16, 20_000, flooded.valueBytes, flooded.useNames},
+		{"API/small writes", 16, 10_000, flooded.valueBytes, func(f flooded, n int) error {
+			return f.set(cacheclient.Values{First: n * floodBatch, Count: floodBatch, Size: 100})
+		}},
+		{"API/large writes", 16, 2000, flooded.valueBytes, func(f flooded, n int) error {
+			return f.set(cacheclient.Values{First: n, Count: 1, Size: 500_000})
+		}},
 		{"API/abandoned leases", 16, 10_000, flooded.misses, func(f flooded, n int) error {
 			return f.lease(n * floodBatch)
 		}},
@@ -104,6 +112,10 @@ func startFlooded(t *testing.T) flooded {
 	f := flooded{node: newNodes(t, 1)[0]}
 	f.startOn(testcluster.SQLite(t), "--memory", fmt.Sprint(floodedMemory))
 	f.WaitReady()
+	f.writers = make(chan *cacheclient.Client, 16)
+	for _, client := range cacheclient.NewGroup(t, testcluster.Cluster{f.Node}, cap(f.writers)) {
+		f.writers <- client
+	}
 	catalog := applications.StartCatalog(t)
 	for range 2 {
 		f.servers = append(f.servers, applications.ExpressPages.StartAlone(t,
@@ -163,9 +175,16 @@ func (f flooded) useNames(n int) error {
 		f.post("check", fmt.Sprintf(`"application":%q,"hits":{%s}`, name, hits)))
 }
 
+// set writes values.
+func (f flooded) set(values cacheclient.Values) error {
+	client := <-f.writers
+	defer func() { f.writers <- client }()
+	return client.Set(values)
+}
+
 // lease asks for keys, and never fills them.
 func (f flooded) lease(first int) error {
-	return f.post("get", fmt.Sprintf(`"application":"flood","cache":"flood",%s,"wait":true,"keys":["%s"]`,
+	return f.post("get", fmt.Sprintf(`"application":"flood","cache":"flood",%s,"version":2,"wait":true,"keys":["%s"]`,
 		f.position, strings.Join(scopes(first), `","`)))
 }
 

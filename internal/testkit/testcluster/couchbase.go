@@ -49,3 +49,17 @@ func (c *Couchbase) Control(command string) {
 		c.t.Fatalf("cbserver: %s: %s", command, response.Status)
 	}
 }
+
+// Requests returns the number of key-value requests that the servers have received.
+func (c *Couchbase) Requests() int {
+	c.t.Helper()
+	body, err := Get(strings.TrimPrefix(c.control, "http://"), "/", "")
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	count, err := strconv.Atoi(string(body))
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return count
+}

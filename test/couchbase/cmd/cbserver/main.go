@@ -8,6 +8,8 @@
 //	rebalance, fill, free, flush, unflush
 //	lag DURATION                                  of persistence and replication
 //	delay-writes DURATION
+//
+// A GET of the control URL returns the number of requests that the servers have received.
 package main
 
 import (
@@ -16,11 +18,14 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"math"
 	"net"
 	"net/http"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/couchbase/gocbcore/v10/memd"
 
 	"klatch/test/couchbase/cbnode"
 )
@@ -50,6 +55,10 @@ func serve(options cbnode.Options) error {
 	fmt.Printf("%s\naddresses %s\ncontrol http://%s\n", cluster.URL(), strings.Join(addresses, " "), listener.Addr())
 
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodGet {
+			fmt.Fprint(w, requests(cluster))
+			return
+		}
 		line, err := io.ReadAll(r.Body)
 		if err == nil {
 			err = control(cluster, string(line))
@@ -60,6 +69,13 @@ func serve(options cbnode.Options) error {
 	})
 	server := &http.Server{ReadHeaderTimeout: 10 * time.Second, Handler: handler}
 	return server.Serve(listener)
+}
+
+func requests(cluster *cbnode.Cluster) (sum uint64) {
+	for command := range math.MaxUint8 + 1 {
+		sum += cluster.Requests(memd.CmdCode(command))
+	}
+	return sum
 }
 
 func control(cluster *cbnode.Cluster, line string) error {
