@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -16,113 +17,88 @@ import (
 // follows the purges of package purge, which go through the store. Loads and invalidations thus stay exact. But no node
 // would find a value that another has written, so only a set after a miss stores one.
 
-// setPrefix marks the scope of a key that is purged by a set, which does not count as a delete.
-const setPrefix = "="
-
 // ErrNotReplicated reports a write that nodes without gossip cannot run. It has changed nothing.
 var ErrNotReplicated = errors.New("several nodes use this store, and some have --gossip off, so they cannot share a " +
 	"written value: turn gossip on, or only load and invalidate values")
 
-// apart returns a successor of r in which the nodes are apart.
-func (r roster) apart() roster {
-	return roster{Version: r.Version, Lineage: newID(), Limit: r.Limit, Apart: true, Waits: r.Apart}
-}
-
 // purgeSpace returns the name under which package purge has a tenant's application caches.
 func purgeSpace(tenant string) string { return tenant + proto.ApplicationCaches }
 
-// followStore brings a tenant's log up to date, if the nodes are apart.
-func (s *Service) followStore(ctx context.Context, tenant string) error {
+// followStore returns a view that has all purges of a tenant that have returned.
+func (s *Service) followStore(ctx context.Context, tenant string) (*view, error) {
 	v := s.view.Load()
-	if !v.isApart || v.log == nil {
-		return nil
+	if !v.serves(time.Now()) {
+		return nil, errNoLease
+	}
+	if !v.isApart {
+		return v, nil
 	}
 	stored, err := s.opts.Purges.Changes(ctx, purgeSpace(tenant), v.log.epoch(tenant))
-	if err != nil {
-		return err
-	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.replica.log != v.log {
-		return errChanging
+	if err != nil || s.replica.log != v.log {
+		return nil, cmp.Or(err, errChanging)
 	}
-	known := v.log.epoch(tenant)
-	if stored.Epoch <= known {
-		return nil
-	}
-	c := change{Tenant: tenant, Epoch: stored.Epoch}
+	known, now := v.log.epoch(tenant), time.Now()
 	if stored.Floor > known {
-		c.Floor = stored.Floor
 		s.replica.values.removeTenant(tenant)
+		s.replica.apply(change{Tenant: tenant, Epoch: stored.Floor, Floor: stored.Floor}, now)
 	}
-	for scope, epoch := range stored.Purged {
-		key := strings.TrimPrefix(scope, setPrefix)
-		if epoch > known {
-			deleted := max(v.log.generation(tenant, key).Deleted, stored.Purged[key])
-			c.Purged = append(c.Purged, generation{Scope: key, Epoch: epoch, Deleted: deleted})
+	maps.DeleteFunc(stored.Purged, func(_ string, epoch uint64) bool { return epoch <= max(known, stored.Floor) })
+	byEpoch := func(a, b string) int { return cmp.Compare(stored.Purged[a], stored.Purged[b]) }
+	for _, scope := range slices.SortedFunc(maps.Keys(stored.Purged), byEpoch) {
+		key, _, isSet := strings.Cut(scope, " ")
+		last := v.log.generation(tenant, key)
+		// Invalidated gets the purge before the last, since any purge makes an earlier set stale here.
+		g := generation{Scope: key, Epoch: stored.Purged[scope], Deleted: last.Deleted, Invalidated: last.Epoch}
+		if !isSet {
+			g.Deleted = g.Epoch
 		}
+		s.replica.apply(change{Tenant: tenant, Epoch: g.Epoch, Purged: []generation{g}}, now)
 	}
-	slices.SortFunc(c.Purged, func(a, b generation) int { return cmp.Compare(a.Epoch, b.Epoch) })
-	s.replica.apply(c, time.Now())
-	return nil
+	return v, nil
 }
 
 // writeApart is [Service.serveWrite] for nodes that are apart.
 func (s *Service) writeApart(ctx context.Context, c writeCall) (PutReply, error) {
-	req, scopes := &c.Request, c.Invalidates
-	if scopes == nil && req.Op != Put && !req.Op.isDelete() {
+	req := &c.Request
+	if c.Invalidates == nil && req.Op != Put && !req.Op.isDelete() {
 		return PutReply{}, ErrNotReplicated
 	}
-	if err := s.followStore(ctx, c.Tenant); err != nil {
-		return PutReply{}, err
+	// A node without the HTTP API has just read the roster. Any other needs its lease, since a founder waits for that.
+	v, err := s.followStore(ctx, c.Tenant)
+	if s.opts.Serves && (err != nil || !v.isApart) {
+		return PutReply{}, cmp.Or(err, errChanging)
 	}
-	reply := PutReply{Items: make([]PutResult, len(req.Items))}
+	isPurged := func(item Fill) bool { return v.log.generation(c.Tenant, item.Key).Epoch > req.Epoch }
+	if req.AfterMiss && (!v.log.knows(c.Tenant, req.Position) || slices.ContainsFunc(req.Items, isPurged)) {
+		return PutReply{v.log.epoch(c.Tenant), slices.Repeat([]PutResult{{Status: Stale}}, len(req.Items))}, nil
+	}
+	items, scopes := make([]PutResult, len(req.Items)), append(req.keys(), c.Invalidates...)
+	now := time.Now()
 	s.mu.Lock()
 	for i, item := range req.Items {
-		reply.Items[i].Status = Missing
-		if s.replica.values.find(c.Tenant, item.Key, time.Now()).isShared() {
-			reply.Items[i].Status = Deleted
-		}
+		items[i].Status = Dropped
 		if req.AfterMiss {
-			scopes = append(scopes, setPrefix+item.Key)
-		} else {
-			scopes = append(scopes, item.Key)
+			scopes[i] += " " + req.ID // so that it neither counts as a delete, nor hides another set
+		} else if req.Op != Put {
+			items[i].Status = effectOf(Delete, item, s.replica.values.find(c.Tenant, item.Key, now), now).status
 		}
 	}
 	s.mu.Unlock()
-	if s.opts.Serves && !s.view.Load().serves(time.Now()) {
-		return PutReply{}, errNoLease
-	}
 	receipt, err := s.opts.Purges.Invalidate(ctx, purgeSpace(c.Tenant), scopes...)
-	if err == nil {
-		err = s.followStore(ctx, c.Tenant)
+	if err != nil || !req.AfterMiss {
+		return PutReply{receipt.Epoch, items}, err
 	}
-	if err != nil {
-		return PutReply{}, err
-	}
-	reply.Epoch = receipt.Epoch
-	if req.Op == Put {
-		s.keepApart(c, reply)
-	}
-	return reply, nil
-}
-
-// keepApart stores the values of a set after a miss, unless anything but its own purge has overtaken them. It sets the
-// status of each item.
-func (s *Service) keepApart(c writeCall, reply PutReply) {
+	_, _ = s.followStore(ctx, c.Tenant) // after a failure, no key has the purge's epoch
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	req, log := &c.Request, s.replica.log
-	isValid := s.roster.Apart && req.AfterMiss && log.continues(c.Tenant, req.Position)
-	kept := change{Tenant: c.Tenant, Name: &req.Name}
 	for i, item := range req.Items {
-		reply.Items[i].Status = Dropped
-		if isValid && log.generation(c.Tenant, item.Key).Epoch == reply.Epoch {
-			if put := effectOfPut(c.Tenant, req, item, log); put.next != nil {
-				reply.Items[i].Status = Stored
-				kept.Values = append(kept.Values, *put.next)
-			}
+		g, put := v.log.generation(c.Tenant, item.Key), effectOfPut(c.Tenant, req, item, v.log)
+		if s.replica.log == v.log && g.Epoch == receipt.Epoch && g.Invalidated <= req.Epoch && put.next != nil {
+			items[i].Status = Stored
+			s.replica.values.put(c.Tenant, req.Name, []value{*put.next}, time.Now())
 		}
 	}
-	s.replica.apply(kept, time.Now())
+	return PutReply{receipt.Epoch, items}, nil
 }

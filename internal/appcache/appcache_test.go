@@ -13,20 +13,18 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/cluster"
 	"klatch/internal/testkit/fake"
-	"klatch/store"
 )
 
 const writes = fake.Put | fake.Transact
 
 var teaTag = products.TagScope("tea")
 
-// onCluster runs a test on three nodes in virtual time, with a key that node 2 owns.
+// onCluster runs a test on three nodes in virtual time, with a key. Node 0 leads, and node 1 is the backup.
 func onCluster(t *testing.T, test func(t *testing.T, c *testCluster, key string)) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3, 16<<20)
-		test(t, c, c.ownedBy(2))
+		c := newCluster(t, 3, 64<<20)
+		test(t, c, keyScope("key"))
 	})
 }
 
@@ -50,7 +48,7 @@ func TestScopesMatchTheClients(t *testing.T) {
 
 func TestStampedeLoadsOnceAndWritesNothing(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *testCluster, key string) {
-		holder := c.begin(0)
+		holder, before := c.begin(0), c.store.Calls(writes)
 		holder.want(key, "load")
 		var waiters sync.WaitGroup
 		for i := range 30 {
@@ -63,7 +61,7 @@ func TestStampedeLoadsOnceAndWritesNothing(t *testing.T) {
 		synctest.Wait()
 		holder.fill(key, "value")
 		waiters.Wait()
-		if n := c.store.Calls(writes); n != 0 {
+		if n := c.store.Calls(writes) - before; n != 0 {
 			t.Errorf("%d writes to the store, want none", n)
 		}
 	})
@@ -141,95 +139,39 @@ func TestInvalidationOvertakesOnlyItsOwnLoads(t *testing.T) {
 	})
 }
 
-func TestOwnerCatchesUpWithClient(t *testing.T) {
-	onCluster(t, func(t *testing.T, c *testCluster, key string) {
-		c.begin(0).fill(key, "old")
-		c.deaf.Store(true)
-		c.invalidate(0, key)
-		c.begin(0).want(key, "load")
-	})
-}
-
-func TestEntriesAndLoadsSurviveCompactions(t *testing.T) {
-	onCluster(t, func(t *testing.T, c *testCluster, key string) {
-		c.begin(0).fill(key, "value")
-		for round := range 5 { // far beyond the log
-			slow := c.begin(0)
-			kept, purged := keyScope(fmt.Sprint("kept", round)), keyScope(fmt.Sprint("purged", round))
-			slow.want(kept, "load")
-			c.invalidate(1, teaTag)
-			for i := range 100 {
-				c.invalidate(i%3, keyScope(fmt.Sprint(round, "other", i)))
-				c.begin((i + 1) % 3)
-			}
-			c.begin(1).want(kept, "pending")
-			slow.fill(kept, "value")
-			slow.fill(purged, "old", teaTag)
-			c.begin(1).want(kept, "value")
-			c.begin(1).want(purged, "load")
-		}
-		c.begin(1).want(key, "value")
-	})
-}
-
 func TestCheckResetsEpochsOfUnknownOrigin(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *testCluster, key string) {
 		known := c.begin(0)
 		c.invalidate(0, key)
+		c.begin(0).write(Set, keyScope("code"), "secret", "stored")
+		epoch := c.begin(0).Epoch
 		for position, reset := range map[Position]bool{
-			known.Position:              false,
-			{origin(tenant, 99), 0}:     true, // a node from before a restore
-			{origin("other", 1), 0}:     true,
-			{known.Position.Source, 99}: true, // the store has lost purges
+			known.Position:           false,
+			{"lineage." + tenant, 0}: true,
+			{strings.Replace(known.Source, tenant, "other", 1), known.Epoch}: true,
 		} {
-			got, err := c.nodes[1].Check(t.Context(), tenant, CheckRequest{Position: position, Application: "shop"})
-			if err != nil || got.Reset != reset || got.Epoch != 1 || (!reset && got.Purged[key] != 1) {
-				t.Errorf("Check(%v) = %+v, %v, want reset %v", position, got, err, reset)
+			got := c.nodes[1].checkFrom(position)
+			if got.Reset != reset || got.Epoch != epoch || (!reset && got.Purged[key] != known.Epoch+1) {
+				t.Errorf("Check(%v) = %+v, want reset %v", position, got, reset)
 			}
 			if reset {
 				foreign := request{t, c.nodes[1].Service, Header{products, position, &position.Epoch}}
 				foreign.fill(keyScope("other"), "foreign")
+				if got := foreign.item(keyScope("code"), false); textOf(got) != "secret" || !got.Private {
+					t.Errorf("get = %+v, want a private hit", got)
+				}
 			}
 		}
 		c.begin(1).want(keyScope("other"), "load")
 	})
 }
 
-func TestCheckListsFailedInvalidationUntilItIsStored(t *testing.T) {
-	onCluster(t, func(t *testing.T, c *testCluster, key string) {
-		req := CheckRequest{Position: c.begin(0).Position, Application: "shop"}
-		c.store.Inject(writes, func(*fake.Op) error { return store.ErrUnavailable })
-		err := c.nodes[0].Invalidate(t.Context(), tenant, InvalidateRequest{Scopes: []string{key}})
-		if !errors.Is(err, store.ErrUnavailable) {
-			t.Errorf("Invalidate = %v, want ErrUnavailable", err)
-		}
-		if got, err := c.nodes[0].Check(t.Context(), tenant, req); !slices.Equal(got.Unstored, []string{key}) {
-			t.Errorf("Check = %+v, %v, want the key as unstored", got, err)
-		}
-		c.store.Inject(writes, nil)
-		time.Sleep(2 * time.Second)
-		if got, err := c.nodes[0].Check(t.Context(), tenant, req); got.Unstored != nil || got.Purged[key] == 0 {
-			t.Errorf("Check = %+v, %v, want the key as purged", got, err)
-		}
-	})
-}
-
-func TestOwnerThatRefusesCallsLeavesItsKeysToTheNext(t *testing.T) {
-	onCluster(t, func(_ *testing.T, c *testCluster, key string) {
-		c.nodes[2].mux = new(cluster.Mux)
-		c.begin(0).want(key, "load")
-		c.begin(1).want(key, "pending")
-		c.begin(0).fill(key, "value")
-		c.begin(1).want(key, "value")
-	})
-}
-
 func TestValuesExpire(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *testCluster, key string) {
 		c.begin(0).fill(key, "value")
-		c.begin(0).want(c.ownedBy(2), "value")
+		c.begin(0).want(key, "value")
 		time.Sleep(12 * time.Minute)
-		if got := c.nodes[2].Summaries(tenant); got[0].Entries != 0 || got[0].Bytes != 0 || c.nodes[2].Bytes() != 0 {
+		if got := c.nodes[0].Summaries(tenant); got[0].Entries != 0 || got[0].Bytes != 0 || c.nodes[1].bytes() != 0 {
 			t.Errorf("Summaries = %+v, want an empty cache", got)
 		}
 		c.begin(0).want(key, "load")
@@ -238,7 +180,7 @@ func TestValuesExpire(t *testing.T) {
 
 func TestFloodsStayWithinMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const maxBytes = 1 << 20
+		const maxBytes = 4 << 20
 		c := newCluster(t, 1, maxBytes)
 		r, node := c.begin(0), c.nodes[0]
 		for i := range 5000 {
@@ -246,7 +188,7 @@ func TestFloodsStayWithinMemory(t *testing.T) {
 			r.want(keyScope(fmt.Sprint("abandoned", i)), "load")
 			r.fill(keyScope(i), strings.Repeat("x", 1000))
 		}
-		if bytes, names := node.Bytes(), len(node.Summaries(tenant)); bytes > maxBytes || names > maxNames+1 {
+		if bytes, names := node.bytes(), len(node.Summaries(tenant)); bytes > maxBytes || names > maxNames+1 {
 			t.Errorf("%d bytes and %d names, want at most %d and %d", bytes, names, maxBytes, maxNames+1)
 		}
 		r.want(keyScope("awaited"), "load")
@@ -263,8 +205,8 @@ func TestFloodsStayWithinMemory(t *testing.T) {
 			t.Errorf("%d gets are waiting, want %d", got, want)
 		}
 		node.RemoveTenant(tenant)
-		synctest.Wait()
-		if bytes, names := node.Bytes(), len(node.Summaries(tenant)); bytes > 1000 || names > 1 {
+		time.Sleep(2 * time.Minute)
+		if bytes, names := node.bytes(), len(node.Summaries(tenant)); bytes > 1000 || names > 1 {
 			t.Errorf("%d bytes and %d names are left, want only the lease of a waiter", bytes, names)
 		}
 	})
@@ -289,19 +231,38 @@ func TestMalformedRequestsChangeNothing(t *testing.T) {
 		} {
 			req := r.fillOf(key, "value", nil)
 			change(&req)
-			_, err := node.Put(t.Context(), tenant, PutRequest{FillRequest: req})
+			_, err := node.Put(t.Context(), tenant, PutRequest{FillRequest: req, ID: "id"})
 			_, fillErr := node.Fill(t.Context(), tenant, req)
 			if !errors.Is(err, ErrInvalid) || !errors.Is(fillErr, ErrInvalid) {
 				t.Errorf("%s: got %v, want ErrInvalid from Put and Fill", name, err)
 			}
 		}
-		err := node.Invalidate(t.Context(), tenant, InvalidateRequest{Scopes: []string{""}})
+		_, err := node.Invalidate(t.Context(), tenant, InvalidateRequest{Scopes: []string{""}})
 		if !errors.Is(err, ErrInvalid) {
 			t.Errorf("Invalidate of the empty scope = %v, want ErrInvalid", err)
 		}
-		if n := c.store.Calls(writes); n != 0 {
-			t.Errorf("%d writes to the store, want none", n)
+		_, err = node.Get(t.Context(), tenant, GetRequest{Header: r.Header, Keys: []string{key}})
+		if !errors.Is(err, ErrInvalid) {
+			t.Errorf("Get without a version = %v, want ErrInvalid", err)
 		}
+		c.wantEpoch(r.Epoch)
 		r.want(key, "load")
 	})
+}
+
+func (c *testCluster) wantEpoch(want uint64) {
+	c.t.Helper()
+	if got := c.begin(0).Epoch; got != want {
+		c.t.Errorf("the epoch is %d, want %d", got, want)
+	}
+}
+
+// bytes returns the approximate memory of the node's values and loads.
+func (n *testNode) bytes() int {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.leader == nil {
+		return n.replica.values.bytes()
+	}
+	return n.replica.values.bytes() + len(n.leader.loads.byKey)*loadBytes
 }

@@ -15,7 +15,7 @@ func BenchmarkInvalidationsBesideValues(b *testing.B) {
 	for _, values := range []int{0, 300_000, 1_000_000} {
 		for _, count := range []int{10_240, 102_400, 2_048_000} {
 			b.Run(fmt.Sprintf("values=%d/invalidations=%d", values, count), func(b *testing.B) {
-				c := (&testCluster{t: b, maxBytes: 2 << 30, maxGenerations: 4096}).start(1)
+				c := newCluster(b, 1, 2<<30)
 				c.fillProducts(values)
 				used := time.Duration(0)
 				for i := 0; b.Loop(); i++ {

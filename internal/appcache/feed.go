@@ -3,6 +3,7 @@ package appcache
 import (
 	"context"
 	"errors"
+	"iter"
 	"slices"
 	"time"
 
@@ -31,23 +32,15 @@ var (
 
 type batchCall struct {
 	Roster   *roster       `msgpack:"r,omitempty"` // unless the member has acknowledged this version
-	Feed     feedID        `msgpack:"f"`
+	Lineage  string        `msgpack:"l"`
+	Feed     [3]uint64     `msgpack:"f"`
 	Number   uint64        `msgpack:"n"`
 	LeaseAge time.Duration `msgpack:"a"` // of the leader's lease, when it sent the call
 	Changes  []change      `msgpack:"c"`
 }
 
-// feedID identifies the batches from one leader to one member.
-type feedID struct {
-	_msgpack struct{} `msgpack:",as_array"` //nolint:unused // selects the encoding
-
-	Lineage                   string
-	Term, Incarnation, Joined uint64
-}
-
-func (r roster) feedTo(m member) feedID {
-	return feedID{Lineage: r.Lineage, Term: r.Term, Incarnation: m.Incarnation, Joined: m.Joined}
-}
+// feedTo identifies the batches from the leader to one member.
+func (r roster) feedTo(m member) [3]uint64 { return [3]uint64{r.Term, m.Incarnation, m.Joined} }
 
 type batchReply struct {
 	Position  uint64 `msgpack:"p"` // of the member's log
@@ -81,6 +74,7 @@ type follower struct {
 	nextPage   func() ([]change, bool) // nil unless a copy is in progress
 	stopCopy   func()
 
+	version   uint64 // of the roster that it has acknowledged
 	isLeaving bool
 	silent    int       // ticks since its last acknowledgement
 	consented time.Time // when the last acknowledged call was sent
@@ -124,7 +118,16 @@ func (f *follower) catchUp(position uint64) {
 	f.push(change{Begins: &f.leader.begins}) // last, because a queued purge may have superseded an earlier one
 }
 
-// pop returns the next batch to send, or nil. It first queues the next page of a copy.
+// startCopy makes the member a holder, unless it is one or is becoming one.
+func (f *follower) startCopy() {
+	if !f.getsValues {
+		f.getsValues = true
+		f.nextPage, f.stopCopy = iter.Pull(f.leader.copyPages)
+		signal(f.wake)
+	}
+}
+
+// pop returns the next batch to send, which may be empty. It first queues the next page of a copy.
 func (f *follower) pop() *batch {
 	if f.nextPage != nil && len(f.queue) < maxBacklog/2 {
 		page, more := f.nextPage()
@@ -135,99 +138,77 @@ func (f *follower) pop() *batch {
 		}
 	}
 	if len(f.queue) == 0 {
-		return nil
+		return f.newBatch()
 	}
 	next := f.queue[0]
-	f.queue[0] = nil
-	f.queue = f.queue[1:]
+	f.queue = slices.Delete(f.queue, 0, 1)
 	return next
 }
 
 // feed sends batches and heartbeats to one follower, until it is removed or the term ends.
 func (s *Service) feed(f *follower) {
-	defer func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		if f.stopCopy != nil {
-			f.stopCopy()
-		}
-	}()
 	heartbeat := time.NewTimer(heartbeatEvery)
 	defer heartbeat.Stop()
-	known := uint64(0) // the version of the roster that the member has
-	for number, next := uint64(0), f.newBatch(); s.deliver(f, next, number, &known); number++ {
-		s.mu.Lock()
-		select {
-		case <-f.wake: // for what is in the queue already
-		default:
-		}
-		if len(f.queue) == 0 && f.nextPage == nil && known == s.roster.Version {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for number, b := uint64(0), f.newBatch(); s.deliver(f, b, number); number, b = number+1, f.pop() {
+		for isDue := false; len(f.queue) == 0 && f.nextPage == nil && !isDue; {
 			s.mu.Unlock()
 			heartbeat.Reset(clock.UntilTick(heartbeatEvery))
 			select {
 			case <-f.wake:
-			case <-heartbeat.C:
 			case <-f.life.Done():
+				isDue = true
+			case <-heartbeat.C:
+				isDue = true
 			}
 			s.mu.Lock()
 		}
-		next = nil
-		if f.life.Err() == nil {
-			next = f.pop()
-		}
-		s.mu.Unlock()
-		if next == nil {
-			next = f.newBatch()
-		}
+	}
+	if f.stopCopy != nil {
+		f.stopCopy()
 	}
 }
 
-// deliver sends a batch until the follower acknowledges it. It returns false if the feed has ended.
-func (s *Service) deliver(f *follower, b *batch, number uint64, known *uint64) bool {
-	for {
-		s.mu.Lock()
-		sent, r, hasEnded := time.Now(), s.roster, f.life.Err() != nil
-		c := batchCall{Feed: r.feedTo(f.member), Number: number, Changes: b.changes}
-		c.LeaseAge = min(clock.Elapsed(s.renewed, sent), leaseTime)
-		s.mu.Unlock()
-		if hasEnded {
-			return false
-		}
-		if *known != r.Version {
+// deliver sends a batch until the follower acknowledges it, and returns false if the feed ends first. The caller holds
+// s.mu, which is released meanwhile.
+func (s *Service) deliver(f *follower, b *batch, number uint64) bool {
+	for f.life.Err() == nil {
+		sent, r := time.Now(), s.roster
+		c := batchCall{Lineage: r.Lineage, Feed: r.feedTo(f.member), Number: number, Changes: b.changes}
+		c.LeaseAge = clock.Elapsed(s.renewed, sent)
+		if f.version != r.Version {
 			c.Roster = &r
 		}
+		s.mu.Unlock()
 		ctx, cancel := context.WithTimeout(f.life, batchTimeout)
 		reply, err := cluster.Call(ctx, s.opts.Peers, f.Node, batchMethod, c)
 		cancel()
-		if err == nil {
-			*known = r.Version
-			s.acknowledge(f, b, number, reply, sent)
-			return true
+		if err != nil {
+			_ = clock.Sleep(f.life, retryPause) // the loop notices the end
+			s.mu.Lock()
+			continue
 		}
-		_ = clock.Sleep(f.life, retryPause) // the next round notices the end
+		s.mu.Lock()
+		if number == 0 {
+			f.catchUp(reply.Position)
+		}
+		if f.nextPage != nil {
+			s.progressed = time.Now()
+		}
+		if b.endsCopy || reply.IsLeaving != f.isLeaving || f.leader.isFrozen {
+			signal(s.wake)
+		}
+		if f.last == b {
+			f.last = nil
+		}
+		f.holds = f.holds || b.endsCopy
+		f.version, f.isLeaving = r.Version, reply.IsLeaving
+		f.silent, f.consented = 0, sent
+		close(b.acked)
+		return true
 	}
-}
-
-func (s *Service) acknowledge(f *follower, b *batch, number uint64, reply batchReply, sent time.Time) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if number == 0 {
-		f.catchUp(reply.Position)
-	}
-	if b.endsCopy || reply.IsLeaving != f.isLeaving || f.leader.isFrozen {
-		signal(s.wake)
-	}
-	if f.last == b {
-		f.last = nil
-	}
-	if f.nextPage != nil {
-		s.progress.Add(1)
-	}
-	f.holds = f.holds || b.endsCopy
-	f.isLeaving = reply.IsLeaving
-	f.silent = 0
-	f.consented = sent
-	close(b.acked)
+	return false
 }
 
 // await waits until the batches are acknowledged. It fails if a follower is removed first, or the term ends.
@@ -261,7 +242,8 @@ func (s *Service) serveBatch(_ context.Context, c batchCall) (batchReply, error)
 		s.adopt(*c.Roster)
 	}
 	in, rank := &s.inbound, s.roster.rank(s.opts.Self)
-	if rank < 1 || c.Feed != s.roster.feedTo(s.roster.Members[rank]) || c.Number > in.next || s.stopped {
+	isOwn := c.Lineage == s.roster.Lineage && c.Feed == s.roster.feedTo(s.roster.membership(s.opts.Self))
+	if !isOwn || c.Number > in.next || s.stopped {
 		return batchReply{}, errOtherFeed
 	}
 	if c.Number == in.next {

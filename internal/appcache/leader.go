@@ -2,7 +2,6 @@ package appcache
 
 import (
 	"context"
-	"iter"
 	"slices"
 	"time"
 
@@ -13,8 +12,6 @@ import (
 type leader struct {
 	*replica
 	begins    beginning
-	began     time.Time
-	limit     uint64    // roster.Limit
 	active    time.Time // when writes may begin
 	followers []*follower
 	joiners   map[proto.Sender]bool
@@ -25,15 +22,11 @@ type leader struct {
 }
 
 func newLeader(r *replica, begins beginning, loadsBytes int) *leader {
-	return &leader{
-		replica: r, begins: begins, began: time.Now(), joiners: map[proto.Sender]bool{},
-		loads: newLoads(r.log, loadsBytes),
-	}
+	return &leader{replica: r, begins: begins, joiners: map[proto.Sender]bool{}, loads: newLoads(r.log, loadsBytes)}
 }
 
 // follow moves on to a roster of the same term, and returns the new followers. Their feeds must end with ctx.
 func (l *leader) follow(ctx context.Context, r roster, active time.Time) (added []*follower) {
-	l.limit = r.Limit
 	l.isFrozen = false
 	if active.After(l.active) {
 		l.active = active
@@ -53,9 +46,6 @@ func (l *leader) follow(ctx context.Context, r roster, active time.Time) (added 
 			added = append(added, f)
 		}
 	}
-	for _, f := range l.followers {
-		signal(f.wake) // the next batch has the roster
-	}
 	return added
 }
 
@@ -70,13 +60,11 @@ func (l *leader) follower(m member) *follower {
 // commit applies a change, and queues it for the members that need it.
 func (l *leader) commit(c change, now time.Time) {
 	l.apply(c, now)
-	l.replicate(c)
-}
-
-// replicate queues a change that this node has applied.
-func (l *leader) replicate(c change) {
+	c.Values = slices.DeleteFunc(c.Values, func(v value) bool { return !v.isReplicated() })
 	for _, f := range l.followers {
-		if f.getsValues {
+		// A load need not reach the backup, so its client does not wait, and it must not let a queue grow.
+		isWanted := c.Epoch != 0 || c.Results != nil || (len(c.Values) > 0 && len(f.queue) < maxBacklog)
+		if f.getsValues && isWanted {
 			f.push(c)
 		} else if c.Epoch != 0 {
 			f.push(change{Tenant: c.Tenant, Epoch: c.Epoch, Floor: c.Floor, Purged: c.Purged})
@@ -94,23 +82,13 @@ func (l *leader) outstanding() (batches []*batch) {
 	return batches
 }
 
-// isBacklogged reports whether a follower's queue is so long that even a fill should wait for it.
-func (l *leader) isBacklogged() bool {
-	return slices.ContainsFunc(l.followers, func(f *follower) bool { return len(f.queue) >= maxBacklog })
-}
-
-// startCopy makes a follower a holder, unless it is one or is becoming one.
-func (l *leader) startCopy(f *follower) {
-	if !f.getsValues {
-		f.getsValues = true
-		f.nextPage, f.stopCopy = iter.Pull(l.copyPages)
-		signal(f.wake)
-	}
-}
-
-// consented returns the last moment at which all members were still in this term.
-func (l *leader) consented(now time.Time) time.Time {
+// tick advances the followers' counts. It returns the last moment at which all members were still in this term.
+func (l *leader) tick(now time.Time) (consented time.Time) {
 	for _, f := range l.followers {
+		f.silent++
+		if f.getsValues {
+			f.copyTicks++
+		}
 		if f.consented.Before(now) {
 			now = f.consented
 		}
@@ -118,45 +96,11 @@ func (l *leader) consented(now time.Time) time.Time {
 	return now
 }
 
-func (l *leader) tick() {
-	for _, f := range l.followers {
-		f.silent++
-		if f.getsValues && !f.holds {
-			f.copyTicks++
-		}
-	}
-}
-
-// suspects returns the members that should be removed.
-func (l *leader) suspects(exited func(proto.Sender) bool) []member {
-	var ended, silent []member
-	longest := 0
-	for _, f := range l.followers {
-		if exited(f.sender()) {
-			ended = append(ended, f.member)
-		} else if f.isSilent() {
-			silent = append(silent, f.member)
-			longest = max(longest, f.silent)
-		}
-	}
-	// The members that are cut off by one partition become silent within a heartbeat of each other.
-	quiet := 0
-	for _, f := range l.followers {
-		if f.silent > removalTicks/2 {
-			quiet++
-		}
-	}
-	if 2*quiet > 1+len(l.followers) && longest <= minorityTicks {
-		return ended
-	}
-	return append(ended, silent...)
-}
-
 // afterFreeze stops serving, and returns a step once all members have all changes. The caller calls publish.
 func (l *leader) afterFreeze(next step) step {
 	l.isFrozen = true
 	if len(l.outstanding()) > 0 {
-		return step{}
+		return nil
 	}
 	return next
 }

@@ -16,7 +16,7 @@ type event struct {
 	op         Op // or "get", "load" or "invalidate"
 	key, value string
 	status     WriteStatus // empty if the operation has failed, and so may take effect at any time
-	repeated   bool        // an attempt has failed
+	repeated   bool        // it may have run more than once
 
 	began      time.Time // of the request
 	loaded     time.Time // when the value of a put was read from the database
@@ -32,6 +32,14 @@ func (e event) is(ops ...Op) bool { return slices.Contains(ops, e.op) }
 
 // endsBefore reports whether e has certainly had its effect by then.
 func (e event) endsBefore(t time.Time) bool { return e.status != "" && e.end.Before(t) }
+
+// lateness returns how long after its end e may take effect: a node may have been paused with it.
+func (e event) lateness() time.Duration {
+	if e.status == "" {
+		return 10 * time.Second
+	}
+	return 0
+}
 
 func (e event) stores() bool {
 	return e.is(Set, Put, afterMiss, Add, Incr, "load") && e.status == Stored
@@ -101,9 +109,13 @@ func (r register) mayHold(value string, from, to time.Time) bool {
 	if r.hasSource(value, from, to, event.replaces) {
 		return true
 	}
-	// Nobody knows the sum of an increment whose reply was lost. But the counter must be the current one.
+	// Nobody knows the sum of an increment whose reply was lost, or that a failing leader has shown before the next one
+	// ran it again. But the counter must be the current one.
 	sum, err := strconv.ParseInt(value, 10, 64)
-	isLost := func(e event) bool { return e.op == Incr && (e.status == "" || e.repeated) && e.start.Before(to) }
+	isLost := func(e event) bool {
+		spansFailure := e.end.After(from) && e.end.Sub(e.start) > leaseTime
+		return e.op == Incr && (e.status == "" || e.repeated || spansFailure) && e.start.Before(to)
+	}
 	if err != nil || sum%counterStep == 0 || !slices.ContainsFunc(r, isLost) {
 		return false
 	}
@@ -132,7 +144,7 @@ func (r register) findVanishedValue() int {
 	writes := slices.DeleteFunc(slices.Clone(r), func(e event) bool { return !e.stores() || e.op == "load" })
 	removals := slices.DeleteFunc(slices.Clone(r), func(e event) bool { return !e.mayRemove() })
 	return slices.IndexFunc(r, func(e event) bool {
-		if e.status == "" || e.repeated || (e.op == Set && e.status != Stored) {
+		if (e.status == "" && e.op != "invalidate") || (e.op == Set && e.status != Stored) {
 			return true
 		}
 		if e.status != Missing && !(e.op == Add && e.status == Stored) {
@@ -143,8 +155,9 @@ func (r register) findVanishedValue() int {
 				return false
 			}
 			from, to := minTime(write.start, e.start), maxTime(write.end, e.end)
-			return !slices.ContainsFunc(removals.between(from, to.Add(time.Hour)), func(other event) bool {
-				return other != e && !other.start.After(to)
+			return !slices.ContainsFunc(removals, func(other event) bool {
+				// An invalidation has no ID, so an attempt that has failed may take effect after its repeat.
+				return other != e && !other.start.After(to) && !other.end.Add(other.lateness()).Before(from)
 			})
 		})
 	})

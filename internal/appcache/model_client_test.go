@@ -1,6 +1,7 @@
 package appcache
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,12 +15,12 @@ import (
 type process struct {
 	*history
 	name   string
+	cache  Name
 	random *rand.Rand
 	node   *testNode // the last one that it has called
 
 	position    Position
 	generations map[string]uint64
-	unstored    []string
 	kept        map[string]keptValue
 	lastRead    map[string]string // by key
 	values      int               // how many it has made
@@ -29,6 +30,8 @@ type process struct {
 	began   time.Time // of the current request
 	checked bool
 	since   uint64
+
+	hasRepeated bool // the last write has had more than one attempt
 }
 
 // fillResult is the reply to a fill.
@@ -38,6 +41,8 @@ type keptValue struct {
 	text  string
 	epoch uint64
 }
+
+var errNotCarried = errors.New("no check is carried")
 
 // attempt calls a node, and gives up after five seconds. The node may still run the call after that.
 func attempt[T any](p *process, f func(context.Context, *Service) (T, error)) (result T, err error) {
@@ -54,7 +59,7 @@ func attempt[T any](p *process, f func(context.Context, *Service) (T, error)) (r
 	var failure error
 	p.attempts.Go(func() {
 		defer close(done)
-		p.cluster.travel()
+		p.cluster.wait()
 		node.awaitResume()
 		reply, failure = f(p.t.Context(), node.Service)
 		node.awaitResume()
@@ -64,6 +69,9 @@ func attempt[T any](p *process, f func(context.Context, *Service) (T, error)) (r
 	})
 	select {
 	case <-done:
+		if failure != nil && !errors.Is(failure, errNotCarried) {
+			p.node = nil
+		}
 		return reply, failure
 	case <-time.After(5 * time.Second):
 		p.node = nil
@@ -79,7 +87,6 @@ func (p *process) check() bool {
 	if err != nil {
 		return false
 	}
-	p.unstored = reply.Unstored
 	p.apply(reply)
 	return true
 }
@@ -104,7 +111,7 @@ func (p *process) apply(reply CheckReply) {
 	}
 }
 
-func (p *process) canCarry() bool { return p.position.Source != "" && len(p.unstored) == 0 }
+func (p *process) canCarry() bool { return p.position.Source != "" }
 
 // readSession makes a call that may carry the request's check.
 func (p *process) readSession() {
@@ -113,7 +120,7 @@ func (p *process) readSession() {
 		if reply, ok := s.CarriedCheck(tenant, from); ok {
 			return &reply, nil
 		}
-		return nil, errors.New("no check is carried")
+		return nil, errNotCarried
 	})
 	if reply != nil && p.canCarry() {
 		p.apply(*reply)
@@ -127,9 +134,9 @@ func (p *process) getWithCheck(req GetRequest) []Item {
 		items []Item
 	}
 	got, err := attempt(p, func(ctx context.Context, s *Service) (_ reply, err error) {
-		check, ok := s.AwaitCarriedCheck(ctx, tenant, req.Position)
+		check, ok, err := s.AwaitCarriedCheck(ctx, tenant, req.Position)
 		if !ok {
-			return reply{}, errors.New("no check is carried")
+			return reply{}, cmp.Or(err, errNotCarried)
 		}
 		req.Position = check.Position
 		if req.Since != nil {
@@ -154,11 +161,11 @@ func (p *process) awaitFill(key string) {
 	}
 }
 
-func (p *process) header() Header { return Header{products, p.position, new(p.since)} }
+func (p *process) header() Header { return Header{p.cache, p.position, new(p.since)} }
 
 func (p *process) isValid(key string, epoch uint64) bool {
 	return !slices.ContainsFunc([]string{products.Scope(), key, tagOf(key)}, func(scope string) bool {
-		return p.generations[scope] > epoch || slices.Contains(p.unstored, scope)
+		return p.generations[scope] > epoch
 	})
 }
 
@@ -242,7 +249,7 @@ func (p *process) load(key string) {
 	p.fills[key] = done
 	p.attempts.Go(func() {
 		time.Sleep(delay)
-		p.cluster.travel()
+		p.cluster.wait()
 		node.awaitResume()
 		conflicts, _ := node.Fill(p.t.Context(), tenant, req)
 		done <- fillResult{conflicts}
@@ -258,43 +265,43 @@ func (p *process) duration() time.Duration {
 
 // write runs a write. loaded is when its value was read from the database, or zero.
 func (p *process) write(op Op, key, value string, loaded time.Time) {
-	if p.position.Source == "" && !p.check() {
-		return
-	}
 	w := event{op: op, key: key, value: value, began: p.began, loaded: loaded, start: time.Now()}
 	p.awaitFill(key)
 	delete(p.kept, key)
-	req := putOf(p.header(), op, itemOf(key, value, tagOf(key)))
-	for range 5 {
-		sent := req
-		put := func(ctx context.Context, s *Service) (PutReply, error) { return s.Put(ctx, tenant, sent) }
-		abandoned := p.random.IntN(10) == 0
-		if abandoned {
-			p.abandon(put)
-		}
-		reply, err := attempt(p, put)
-		if abandoned && p.hasFaults {
-			w.repeated = true // the two attempts can meet different owners
-		}
-		if err != nil {
-			w.repeated = true
-			if reply, err = attempt(p, put); err != nil {
-				break
-			}
-		}
-		if result := reply.Items[0]; result.Status != Stale {
-			w.status = result.Status
-			if result.Integer != nil {
-				w.value = strconv.FormatInt(*result.Integer, 10)
-			}
-			break
-		}
-		if !p.check() {
-			break
-		}
-		req.Position = p.position
+	result := p.send(op, key, value)
+	w.status, w.repeated = result.Status, p.isLossy && p.hasRepeated
+	if result.Integer != nil {
+		w.value = strconv.FormatInt(*result.Integer, 10)
 	}
 	p.record(w)
+}
+
+// send sends a write until it has a result, for at most a client's timeout and the time for a restart.
+func (p *process) send(op Op, key, value string) PutResult {
+	req := putOf(p.header(), op, itemOf(key, value, tagOf(key)))
+	p.hasRepeated = false
+	for began := time.Now(); time.Since(began) < 20*time.Second; {
+		sent := req
+		put := func(ctx context.Context, s *Service) (PutReply, error) { return s.Put(ctx, tenant, sent) }
+		if p.random.IntN(10) == 0 {
+			p.abandon(put)
+			p.hasRepeated = true // the two attempts can meet different lineages
+		}
+		reply, err := attempt(p, put)
+		switch {
+		case errors.Is(err, ErrNotReplicated):
+			return PutResult{}
+		case err != nil:
+			p.hasRepeated = true
+			time.Sleep(50 * time.Millisecond)
+		case reply.Items[0].Status != Stale:
+			return reply.Items[0]
+		case p.check():
+			req.Position = p.position
+			req.Since = new(min(*req.Since, p.since))
+		}
+	}
+	return PutResult{}
 }
 
 // abandon leaves an attempt in the socket of a node, which runs it much later.
@@ -315,9 +322,18 @@ func (p *process) abandon(put func(context.Context, *Service) (PutReply, error))
 
 func (p *process) invalidate(keys []string, scopes ...string) {
 	start := time.Now()
-	_, err := attempt(p, func(ctx context.Context, s *Service) (any, error) {
-		return nil, s.Invalidate(ctx, tenant, InvalidateRequest{Scopes: scopes})
-	})
+	invalidate := func(ctx context.Context, s *Service) (uint64, error) {
+		return s.Invalidate(ctx, tenant, InvalidateRequest{Scopes: scopes})
+	}
+	_, err := attempt(p, invalidate)
+	for ; err != nil && time.Since(start) < 20*time.Second; _, err = attempt(p, invalidate) {
+		p.recordInvalidation(keys, start, err)
+		time.Sleep(50 * time.Millisecond)
+	}
+	p.recordInvalidation(keys, start, err)
+}
+
+func (p *process) recordInvalidation(keys []string, start time.Time, err error) {
 	for _, key := range keys {
 		e := event{op: "invalidate", key: key, start: start}
 		if err == nil {
@@ -341,17 +357,6 @@ func (p *process) useRandomly() {
 		p.write(Incr, key, "1", time.Time{})
 	default:
 		p.store(key)
-	}
-}
-
-// useHotKey lets one process write a key so often that its owner needs no purge. The others load it.
-func (p *process) useHotKey() {
-	if p.name == "p0" {
-		p.node = p.cluster.ownerOf(p.keys[0])
-		p.write(Set, p.keys[0], p.newValue(p.keys[0]), time.Time{})
-	} else {
-		p.load(p.keys[0])
-		time.Sleep(between(p.random, 0, time.Second))
 	}
 }
 

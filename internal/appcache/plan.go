@@ -1,6 +1,7 @@
 package appcache
 
 import (
+	"context"
 	"maps"
 	"slices"
 	"time"
@@ -8,7 +9,7 @@ import (
 	"klatch/proto"
 )
 
-// This file decides how the roster should change. It has no I/O. A wrong suspicion costs time, but never a promise.
+// This file decides how the roster should change. A wrong suspicion costs time, but never a promise.
 
 const (
 	// The leader removes a member that is silent for removalTicks, and the backup replaces a leader after takeoverTicks.
@@ -23,80 +24,84 @@ const (
 	downTicks = 50
 )
 
-// step is what a node does next about the roster.
-type step struct {
-	kind stepKind
-	next roster // to propose
-}
+// step changes the roster, or asks the leader to. It runs without Service.mu.
+type step func(context.Context)
 
-type stepKind uint8
-
-const (
-	nothing stepKind = iota
-	propose
-	found // propose, with the saved values if there are any
-	save  // propose, after saving the values
-	join  // ask the leader
-)
-
-// plan returns this node's next step. The caller holds s.mu.
-func (s *Service) plan(now time.Time) step {
+// plan returns this node's next step, or nil. The caller holds s.mu.
+func (s *Service) plan() step {
 	r, self := s.roster, s.opts.Self
 	rank := r.rank(self)
 	switch {
-	case s.phase == starting:
-		return step{}
+	case s.phase == starting || s.storeErr != nil: // a leader must not freeze for a change that it cannot store
+		return nil
 	case rank == 0:
-		return s.planAsLeader(now)
-	case rank > 0 && rank < r.Holders:
-		if s.inbound.silent <= takeoverTicks && !s.opts.Exited(r.Members[0].sender()) {
-			return step{}
-		}
-		return step{propose, r.without(func(m member) bool { return m == r.Members[0] }).waiting()}
-	case s.phase >= leaving || s.registered == nil || s.hasOldNodes():
-		return step{}
-	case r.Apart && s.needsApart():
-		if s.isAhead {
-			return step{propose, r.apart()}
-		}
-		return step{}
-	}
-	isPredecessor := r.Holders == 1 && r.Members[0].Node == self.Node
-	if r.Holders == 0 || isPredecessor || s.orphaned > orphanTicks {
+		return s.planAsLeader()
+	case rank > 0 && rank < r.Holders && s.isSuspect(r.Members[0], s.inbound.silent, takeoverTicks):
+		return s.proposing(r.without(r.Members[0]).waiting())
+	case (rank > 0 && rank < r.Holders) || s.phase >= leaving || s.registered == nil || s.hasOldNodes():
+		return nil
+	case r.Apart && len(s.registered) > 1 && s.hasRegistered(proto.CachingWithoutGossip) && !s.isAhead:
+		return nil
+	case r.Holders == 0 || s.orphaned > orphanTicks || (r.Holders == 1 && r.Members[0].Node == self.Node):
 		next := r.foundedBy(self)
 		next.Waits = next.Waits || s.isAhead
-		return step{found, next}
+		return func(ctx context.Context) { s.found(ctx, r, next) }
+	case rank < 0 && s.opts.Gossips:
+		return func(ctx context.Context) { _ = tell(ctx, s, r.Members[0].Node, joinMethod, self) } // at each tick
 	}
-	if rank < 0 && s.opts.Gossips {
-		return step{kind: join}
-	}
-	return step{}
+	return nil
 }
 
-func (s *Service) planAsLeader(now time.Time) step {
-	l, r := s.leader, s.roster
-	suspects := l.suspects(s.opts.Exited)
-	switch {
-	case s.hasOldNodes():
-		return step{propose, r.ended().waiting()}
-	case s.doubts:
-		return step{propose, r.foundedBy(s.opts.Self)}
-	case len(suspects) > 0 || s.isAhead:
-		return step{propose, r.without(func(m member) bool { return slices.Contains(suspects, m) }).waiting()}
-	case now.Before(l.active):
-		return step{} // any other change would let the next leader forget the wait
-	}
+func (s *Service) planAsLeader() step {
+	l, r, suspects := s.leader, s.roster, s.suspects()
 	r.Waits = false
 	switch {
+	case s.hasOldNodes():
+		return s.proposing(r.ended().waiting())
+	case s.doubts:
+		return s.proposing(r.foundedBy(s.opts.Self))
+	case len(suspects) > 0 || s.isAhead:
+		return s.proposing(r.without(suspects...).waiting())
+	case time.Now().Before(l.active):
+		return nil // any other change would let the next leader forget the wait
 	case !s.opts.Gossips && len(s.registered) > 1:
-		return l.afterFreeze(step{propose, r.apart()})
+		return l.afterFreeze(s.proposing(roster{Lineage: newID(), Limit: r.Limit, Apart: true}))
 	case len(l.joiners) > 0:
-		return step{propose, r.with(slices.Collect(maps.Keys(l.joiners))...)}
-	case s.replica.log.position() > r.Limit-epochBlock/2:
+		return s.proposing(r.with(slices.Collect(maps.Keys(l.joiners))...))
+	case l.log.position() > r.Limit-epochBlock/2:
 		r.Limit += epochBlock
-		return step{propose, r}
+		return s.proposing(r)
 	}
 	return s.planMoves(r)
+}
+
+func (s *Service) proposing(next roster) step {
+	base := s.roster
+	return func(ctx context.Context) { s.propose(ctx, base, next) }
+}
+
+// isSuspect reports whether a member seems to have failed. Gossip knows at once if its process has exited.
+func (s *Service) isSuspect(m member, silent, limit int) bool {
+	return silent > limit || (silent > quietTicks && s.opts.Unreachable(m.sender()))
+}
+
+// suspects returns the members that the leader should remove.
+func (s *Service) suspects() (members []member) {
+	limit, quiet := removalTicks, 0
+	for _, f := range s.leader.followers {
+		if f.silent > quietTicks {
+			quiet++
+		}
+	}
+	if 2*quiet > len(s.roster.Members) {
+		limit = minorityTicks
+	}
+	for _, f := range s.leader.followers {
+		if s.isSuspect(f.member, f.silent, limit) {
+			members = append(members, f.member)
+		}
+	}
+	return members
 }
 
 // planMoves starts the copies for new holders, and lets the leaving members go once those are complete.
@@ -109,47 +114,40 @@ func (s *Service) planMoves(r roster) step {
 	case len(heirs) > 0:
 		heirs = heirs[:min(len(heirs), 2)]
 	case s.phase == stopping: // the others stay until then, because an embedded store may need them
-		return l.afterFreeze(step{save, r.ended()})
+		return l.afterFreeze(func(ctx context.Context) { s.save(ctx, r) })
 	default:
-		return step{}
+		return nil
 	}
-	for _, f := range heirs {
-		l.startCopy(f)
+	holdersMayGo := true
+	for i, f := range heirs {
+		f.startCopy()
+		isSecondCopy := i > 0 || !leaves
+		holdersMayGo = holdersMayGo && (f.holds || (isSecondCopy && f.copyTicks > secondCopyTicks))
 	}
-	isCopying := slices.ContainsFunc(heirs, func(f *follower) bool { return !f.holds })
-	holdersMayGo := !isCopying || (heirs[len(heirs)-1].copyTicks > secondCopyTicks && (!leaves || heirs[0].holds))
-	next := r.without(func(m member) bool {
-		if m == r.Members[0] {
-			return leaves && holdersMayGo
+	var going []member
+	for rank, m := range r.Members {
+		isLeaving := (rank == 0 && leaves) || (rank > 0 && l.follower(m).isLeaving)
+		if isLeaving && (holdersMayGo || rank >= r.Holders) {
+			going = append(going, m)
 		}
-		return l.follower(m).isLeaving && (holdersMayGo || r.rank(m.sender()) >= r.Holders)
-	})
+	}
+	next := r.without(going...)
 	next.Holders = 1
 	if len(next.Members) > 1 && l.follower(next.Members[1]).holds {
 		next.Holders = 2
 	}
 	switch {
 	case next.Term != r.Term:
-		return l.afterFreeze(step{propose, next})
-	case len(next.Members) != len(r.Members) || next.Holders != r.Holders || l.isFrozen:
-		return step{propose, next}
+		return l.afterFreeze(s.proposing(next))
+	case len(going) > 0 || next.Holders != r.Holders || l.isFrozen:
+		return s.proposing(next)
 	}
-	return step{}
+	return nil
 }
 
 // hasOldNodes reports whether a node without a roster serves the caches. Neither kind receives the other's purges.
 func (at *standing) hasOldNodes() bool { return at.hasRegistered(proto.CachingWithoutRoster) }
 
-// needsApart reports whether there are several nodes that cannot replicate.
-func (at *standing) needsApart() bool {
-	return len(at.registered) > 1 && at.hasRegistered(proto.CachingWithoutGossip)
-}
-
 func (at *standing) hasRegistered(wanted proto.Caching) bool {
-	for _, caching := range at.registered {
-		if caching == wanted {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(slices.Collect(maps.Values(at.registered)), wanted)
 }

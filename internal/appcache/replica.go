@@ -18,9 +18,9 @@ type change struct {
 	Begins *beginning   `msgpack:"b,omitempty"` // the member now has the leader's whole log
 
 	// Only the backup gets these.
-	Name    *Name    `msgpack:"c,omitempty"` // of the cache that has the values
-	Values  []value  `msgpack:"v,omitempty"`
-	Results []result `msgpack:"r,omitempty"`
+	Name    *Name     `msgpack:"c,omitempty"` // of the cache that has the values
+	Values  []value   `msgpack:"v,omitempty"`
+	Results []*result `msgpack:"r,omitempty"`
 }
 
 // beginning has what a log needs for a term.
@@ -85,19 +85,12 @@ const maxPageBytes = 128 << 10
 // copyPages yields what a new backup needs. The caller may change r between two pages. Each page has the values as they
 // are then, so it can be sent in order with those changes.
 func (r *replica) copyPages(yield func([]change) bool) {
-	var page change
-	for i, one := range slices.Clone(r.results.order) {
-		page.Results = append(page.Results, *one)
-		if i%(maxPageBytes/resultBytes) == 0 {
-			if !yield([]change{page}) {
-				return
-			}
-			page.Results = nil
+	for results := range slices.Chunk(slices.Clone(r.results.order), maxPageBytes/resultBytes) {
+		if !yield([]change{{Results: results}}) {
+			return
 		}
 	}
-	if yield([]change{page}) {
-		r.valuePages((*value).isReplicated)(yield)
-	}
+	r.valuePages((*value).isReplicated)(yield)
 }
 
 // valuePages yields the selected values, as copyPages does.

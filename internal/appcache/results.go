@@ -47,13 +47,13 @@ func newResults(maxBytes int) *results {
 	return &results{maxBytes: maxBytes, byID: map[uint64]*result{}, minEpochs: map[string]uint64{}}
 }
 
-func (all *results) add(r result, now time.Time) {
-	if all.byID[r.ID] != nil {
+func (all *results) add(r *result, now time.Time) {
+	if all.byID[r.ID] != nil { // a copy can repeat one
 		return
 	}
 	r.until = now.Add(resultLifetime)
-	all.byID[r.ID] = &r
-	all.order = append(all.order, &r)
+	all.byID[r.ID] = r
+	all.order = append(all.order, r)
 	all.bytes += r.size()
 	all.forgetOld(now)
 }

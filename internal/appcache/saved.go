@@ -3,10 +3,8 @@ package appcache
 import (
 	"context"
 	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -33,7 +31,7 @@ type savedAt struct {
 type snapshot struct {
 	Lineage string
 	At      time.Time // the TTLs count from then
-	Tenants map[string]savedTenant
+	Tenants map[string]*savedTenant
 	Changes []change
 }
 
@@ -44,15 +42,9 @@ type savedTenant struct {
 	StoredEpoch uint64
 }
 
-// restored is the valid part of a snapshot, for a founder's lineage.
-type restored struct {
-	snapshot
-	lineage string
-}
-
-// save stores the values of a frozen leader, and then proposes next, which has no members.
-func (s *Service) save(ctx context.Context, base, next roster) {
-	limit := s.opts.SaveBytes(ctx)
+// save stores the values of a frozen leader, and then ends its roster.
+func (s *Service) save(ctx context.Context, base roster) {
+	limit, next := s.opts.SaveBytes(ctx), base.ended()
 	s.mu.Lock()
 	saved, omitted := takeSnapshot(&s.replica, limit)
 	s.mu.Unlock()
@@ -60,20 +52,17 @@ func (s *Service) save(ctx context.Context, base, next roster) {
 	if len(saved.Tenants) > 0 {
 		next.Saved, err = s.writeSnapshot(ctx, saved)
 	}
-	isFinal := errors.Is(err, store.ErrFull) || errors.Is(err, store.ErrTooLarge)
 	s.mu.Lock()
 	s.stopErr = nil
-	switch {
-	case err != nil && !isFinal:
-		s.storeErr = err
-	case err != nil && s.hasWrittenValues():
+	if err != nil && !errors.Is(err, store.ErrFull) {
+		s.storeErr = err // so it tries again
+	} else if err != nil && s.replica.values.hasWritten() {
 		s.stopErr = err
-	case omitted > 0:
-		s.stopErr = fmt.Errorf("%d of them do not fit into the %d KiB that the last node may save in the store",
-			omitted, limit>>10)
+	} else if omitted > 0 {
+		s.stopErr = fmt.Errorf("%d of them exceed the %d KiB that the last node may save in the store", omitted, limit>>10)
 	}
 	s.mu.Unlock()
-	if err == nil || isFinal {
+	if err == nil || errors.Is(err, store.ErrFull) {
 		s.propose(ctx, base, next)
 	}
 }
@@ -81,23 +70,20 @@ func (s *Service) save(ctx context.Context, base, next roster) {
 // takeSnapshot returns as many values as fit into limit bytes, the small written ones first. It also returns the number
 // of written values that do not fit.
 func takeSnapshot(r *replica, limit int) (saved snapshot, omitted int) {
-	saved = snapshot{Lineage: r.log.lineage, At: time.Now(), Tenants: map[string]savedTenant{}}
-	for tenant, epoch := range r.log.lastPurges(slices.Collect(maps.Keys(r.values.spaces))) {
-		saved.Tenants[tenant] = savedTenant{LastPurge: epoch}
+	saved = snapshot{Lineage: r.log.lineage, At: time.Now(), Tenants: map[string]*savedTenant{}}
+	for tenant, t := range r.log.tenants {
+		saved.Tenants[tenant] = &savedTenant{LastPurge: t.epoch}
 	}
 	for _, wanted := range []class{smallClass, largeClass, loadClass} {
 		fits := func(v *value) bool {
 			if v.class() != wanted || !v.isReplicated() {
 				return false
 			}
-			if v.encodedSize() > limit {
-				if wanted != loadClass {
-					omitted++
-				}
-				return false
-			}
 			limit -= v.encodedSize()
-			return true
+			if limit < 0 && wanted != loadClass {
+				omitted++
+			}
+			return limit >= 0
 		}
 		for page := range r.valuePages(fits) {
 			saved.Changes = append(saved.Changes, page...)
@@ -106,30 +92,26 @@ func takeSnapshot(r *replica, limit int) (saved snapshot, omitted int) {
 	return saved, omitted
 }
 
-func (s *Service) writeSnapshot(ctx context.Context, saved snapshot) (*savedAt, error) {
+func (s *Service) writeSnapshot(ctx context.Context, saved snapshot) (_ *savedAt, err error) {
 	for tenant, t := range saved.Tenants {
-		var err error
 		if t.StoredEpoch, err = s.opts.Purges.Current(ctx, purgeSpace(tenant)); err != nil {
 			return nil, err
 		}
-		saved.Tenants[tenant] = t
-		s.progress.Add(1)
 	}
-	encoded, err := msgpack.Marshal(saved)
-	if err != nil {
-		return nil, err
-	}
+	encoded, _ := msgpack.Marshal(saved) // never fails
 	at := &savedAt{Sum: checksum(encoded)}
 	for part := range slices.Chunk(encoded, partBytes) {
-		ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
-		_, err := s.opts.Store.Put(ctx, partKey(at.Parts), part, store.PutOptions{CAS: store.Any, TTL: maxTTL})
+		writing, cancel := context.WithTimeout(ctx, leaveTimeout)
+		_, err := s.opts.Store.Put(writing, partKey(at.Parts), part, store.PutOptions{CAS: store.Any, TTL: maxTTL})
 		cancel()
 		if err != nil {
-			s.deleteParts(context.WithoutCancel(ctx), at.Parts) // the sessions may need the room
+			s.deleteParts(ctx, at.Parts) // the sessions may need the room
 			return nil, fmt.Errorf("save the application caches: %w", err)
 		}
 		at.Parts++
-		s.progress.Add(1)
+		s.mu.Lock()
+		s.progressed = time.Now()
+		s.mu.Unlock()
 	}
 	return at, nil
 }
@@ -139,10 +121,7 @@ func (s *Service) found(ctx context.Context, base, next roster) {
 	if base.Saved != nil && !next.Waits {
 		saved, err := s.readSnapshot(ctx, *base.Saved)
 		s.mu.Lock()
-		s.restored = &restored{saved, next.Lineage}
-		if err != nil {
-			s.storeErr = err
-		}
+		s.restored, s.storeErr = saved, err
 		s.mu.Unlock()
 		if err != nil {
 			return
@@ -161,7 +140,7 @@ func (s *Service) readSnapshot(ctx context.Context, at savedAt) (saved snapshot,
 		ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 		record, err := s.opts.Store.Get(ctx, partKey(part))
 		cancel()
-		if err != nil && !errors.Is(err, store.ErrNotFound) && !errors.Is(err, store.ErrCorrupt) {
+		if unlessLost(err) != nil {
 			return snapshot{}, fmt.Errorf("read the saved application caches: %w", err)
 		}
 		encoded = append(encoded, record.Value...)
@@ -181,9 +160,9 @@ func (s *Service) readSnapshot(ctx context.Context, at savedAt) (saved snapshot,
 	return saved, nil
 }
 
-// applyTo fills a founder's empty replica. It does nothing if saved is nil, or is meant for another lineage.
-func (saved *restored) applyTo(r *replica, now time.Time) {
-	if saved == nil || saved.lineage != r.log.lineage {
+// applyTo fills a founder's empty replica, if that continues the snapshot's lineage.
+func (saved snapshot) applyTo(r *replica, now time.Time) {
+	if saved.Lineage != r.log.parent {
 		return
 	}
 	for tenant, t := range saved.Tenants {
@@ -191,7 +170,7 @@ func (saved *restored) applyTo(r *replica, now time.Time) {
 	}
 	savedAt := now.Add(-max(now.Sub(saved.At), 0))
 	for _, c := range saved.Changes {
-		if _, isValid := saved.Tenants[c.Tenant]; isValid {
+		if saved.Tenants[c.Tenant] != nil {
 			r.apply(c, savedAt)
 		}
 	}
@@ -203,7 +182,7 @@ func (s *Service) deleteParts(ctx context.Context, parts int) {
 		ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 		err := s.opts.Store.Delete(ctx, partKey(part), store.Any)
 		cancel()
-		if err != nil && !errors.Is(err, store.ErrNotFound) {
+		if unlessLost(err) != nil {
 			return
 		}
 	}
@@ -211,7 +190,4 @@ func (s *Service) deleteParts(ctx context.Context, parts int) {
 
 func partKey(part int) proto.Key { return proto.SavedCacheKey(proto.DefaultTenant, part) }
 
-func checksum(encoded []byte) string {
-	sum := sha256.Sum256(encoded)
-	return hex.EncodeToString(sum[:])
-}
+func checksum(encoded []byte) string { return fmt.Sprintf("%x", sha256.Sum256(encoded)) }

@@ -65,8 +65,9 @@ type standing struct {
 	// The ticks for which the holders have not been registered, and for which this node has not had a working leader.
 	orphaned, troubled int
 
-	restored *restored // for the lineage that this node is about to found
-	stopErr  error     // why the last node could not save all written values
+	restored   snapshot  // for the lineage that this node is about to found
+	progressed time.Time // the last step of a copy or a save, for which Leave waits
+	stopErr    error     // why the last node could not save all written values
 }
 
 // view is what calls need of the standing, without its lock. It is immutable.
@@ -86,14 +87,12 @@ func (s *Service) publish() {
 	v := &view{renewed: s.renewed, from: s.from, term: s.term, isApart: s.roster.Apart}
 	v.obstacle = s.obstacle()
 	v.isDown = s.troubled > downTicks
-	if s.leader != nil {
-		v.leader = s.opts.Self.Node
-	} else if len(s.roster.Members) > 0 {
+	if len(s.roster.Members) > 0 {
 		v.leader = s.roster.Members[0].Node
 	}
 	// A node that is about to go without a wait for its lease must have given that up.
 	isGoing := (s.leader == nil && s.phase >= leaving) || (s.leader != nil && s.leader.isFrozen)
-	if s.replica.isComplete && !isGoing && v.obstacle == nil {
+	if s.replica.isComplete && !isGoing && !s.doubts && v.obstacle == nil {
 		v.log = s.replica.log
 	}
 	s.view.Store(v)
@@ -115,13 +114,6 @@ func (at *standing) renew(from time.Time) {
 		at.lapsed = now
 	}
 	at.renewed = from
-}
-
-// renewByConsent extends the leader's lease by its members' acknowledgements. The caller holds s.mu.
-func (s *Service) renewByConsent(now time.Time) {
-	if s.leader != nil && !s.roster.Apart && s.isLeased(now) && clock.Elapsed(s.readAt, now) < s.opts.StaleIfError {
-		s.renew(s.leader.consented(now))
-	}
 }
 
 // adopt moves on to a roster, if it is a later one. The caller holds s.mu, and calls publish.
@@ -147,7 +139,7 @@ func (s *Service) adopt(r roster) {
 	if leads && !s.stopped {
 		s.lead(r)
 	}
-	s.restored = nil
+	s.restored = snapshot{}
 	signal(s.wake)
 }
 
@@ -186,7 +178,6 @@ func (s *Service) RolledBack() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.noteRollback()
-	s.publish()
 }
 
 // noteRollback decides whether this node can go on after a rollback. It can if it has always had a lease. The caller
@@ -195,7 +186,6 @@ func (s *Service) noteRollback() {
 	now := time.Now()
 	if s.replica.isComplete && (!s.isLeased(now) || now.Sub(s.lapsed) < doubtFor) {
 		s.doubts = true
-		signal(s.wake)
 	}
 }
 
@@ -208,8 +198,10 @@ func (s *Service) tick() {
 	s.inbound.silent++
 	works := s.inbound.silent <= takeoverTicks
 	if s.leader != nil {
-		s.leader.tick()
-		s.renewByConsent(now)
+		consented := s.leader.tick(now)
+		if !s.roster.Apart && s.isLeased(now) && clock.Elapsed(s.readAt, now) < s.opts.StaleIfError {
+			s.renew(consented)
+		}
 		works = s.isLeased(now) && !slices.ContainsFunc(s.leader.followers, (*follower).isSilent)
 	}
 	s.troubled++

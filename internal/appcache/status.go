@@ -1,6 +1,7 @@
 package appcache
 
 import (
+	"cmp"
 	"errors"
 	"time"
 
@@ -10,22 +11,16 @@ import (
 
 // This file tells operators how the caches are doing.
 
-const (
-	// A node reports for so long that a call has failed, and that it has evicted a small written value.
-	failureWarning, evictionWarning = time.Minute, 15 * time.Minute
-)
+// A node reports for so long that a call has failed, and that it has evicted a small written value.
+const failureWarning, evictionWarning = time.Minute, 15 * time.Minute
 
 var (
-	errOldNodes = errors.New("nodes of release 0.4 still serve them: upgrade or stop those")
-	errNoGossip = errors.New("this node has --gossip off, so it cannot reach their leader: turn gossip on")
-	errStopped  = errors.New("the node is shutting down")
+	errOldNodes  = errors.New("nodes of release 0.4 still serve them: upgrade or stop those")
+	errNoGossip  = errors.New("this node has --gossip off, so it cannot reach their leader: turn gossip on")
+	errNoStore   = errors.New("their members cannot change without the store: restore the connection to it")
+	errNoMembers = errors.New("this node cannot reach a working leader: restore the connections between the nodes")
+	errStopped   = errors.New("the node is shutting down")
 )
-
-// failure is a call that has found no leader.
-type failure struct {
-	at    time.Time
-	cause error
-}
 
 // Role is a node's part in the application caches.
 type Role string
@@ -72,21 +67,13 @@ func (s *Service) obstacle() error {
 
 // reportProblems updates the node's problems. A node whose applications use no cache has none. The caller holds s.mu.
 func (s *Service) reportProblems(now time.Time) {
-	text := ""
 	v, failed := s.view.Load(), s.lastFailed.Load()
-	if failed != nil && now.Sub(failed.at) < failureWarning && (v.isDown || v.obstacle != nil) {
-		switch {
-		case v.obstacle != nil:
-			text = v.obstacle.Error()
-		case s.storeErr != nil:
-			text = "their members cannot change without the store: restore the connection to it"
-		case v.leader != "" && v.leader != s.opts.Self.Node:
-			text = "this node cannot use their leader " + v.leader + ": restore the connection to it, or stop it"
-		default:
-			text = failed.cause.Error()
-		}
+	cause := cmp.Or(v.obstacle, errNoMembers)
+	if v.obstacle == nil && s.storeErr != nil {
+		cause = errNoStore
 	}
-	s.opts.Problems.SetIf(text != "", health.CacheUnavailable, "calls to the application caches fail, because %s", text)
+	s.opts.Problems.SetIf(failed != nil && now.Sub(*failed) < failureWarning && (v.isDown || v.obstacle != nil),
+		health.CacheUnavailable, "calls to the application caches fail, because %v", cause)
 
 	evicted := s.names.evictedSmall.Load()
 	s.opts.Problems.SetIf(evicted != nil && now.Sub(*evicted) < evictionWarning, health.CacheFull,

@@ -1,9 +1,12 @@
 package appcache
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"klatch/cluster"
@@ -30,22 +33,28 @@ var (
 	joinMethod = cluster.Method[proto.Sender, struct{}]{Name: "roster.join", Private: true}
 	// rosterMethod gives a node a roster that has been stored.
 	rosterMethod = cluster.Method[roster, struct{}]{Name: "roster.adopt", Private: true}
+
+	rosterKey = proto.RosterKey(proto.DefaultTenant)
+	errPaused = fmt.Errorf("%w: this node has stopped using it", store.ErrUnavailable)
 )
 
 // steer reads and changes the roster as needed, until ctx is done.
 func (s *Service) steer(ctx context.Context) {
-	var lastRead time.Time
-	for {
+	for lastRead := (time.Time{}); ; {
 		s.mu.Lock()
-		isFed := s.leader == nil && s.inbound.next > 0 && s.inbound.silent <= quietTicks
-		isWaiting := s.phase != joining && s.leader == nil && s.roster.rank(s.opts.Self) >= 0
-		needsLease := s.leader != nil && s.readAt.Before(s.leader.began)
+		isFed := s.inbound.next > 0 && s.inbound.silent <= quietTicks && s.phase == joining
 		s.mu.Unlock()
-		if !isFed && (isWaiting || needsLease || time.Since(lastRead) >= readEvery-tickEvery/2) {
+		if !isFed && time.Since(lastRead) >= readEvery-tickEvery/2 {
 			lastRead = time.Now()
 			_, _ = s.read(ctx) // the standing has the error
 		}
-		s.takeStep(ctx)
+		s.mu.Lock()
+		next := s.plan()
+		s.publish()
+		s.mu.Unlock()
+		if next != nil {
+			next(ctx)
+		}
 		select {
 		case <-s.wake:
 		case <-ctx.Done():
@@ -54,50 +63,32 @@ func (s *Service) steer(ctx context.Context) {
 	}
 }
 
-func (s *Service) takeStep(ctx context.Context) {
+func (s *Service) currentRoster() roster {
 	s.mu.Lock()
-	var next step
-	if s.storeErr == nil { // a leader must not freeze for a change that it cannot store
-		next = s.plan(time.Now())
-		s.publish()
-	}
-	base := s.roster
-	s.mu.Unlock()
-	switch next.kind {
-	case nothing:
-	case propose:
-		if s.propose(ctx, base, next.next) && next.next.Term != base.Term {
-			s.announce(ctx)
-		}
-	case found:
-		s.found(ctx, base, next.next)
-	case save:
-		s.save(ctx, base, next.next)
-	case join:
-		ctx, cancel := context.WithTimeout(ctx, stepTimeout)
-		defer cancel()
-		_, _ = cluster.Call(ctx, s.opts.Peers, base.Members[0].Node, joinMethod, s.opts.Self) // repeated at each tick
-	}
+	defer s.mu.Unlock()
+	return s.roster
 }
 
-// read reads the roster, adopts it, and renews the lease. It returns the record's CAS.
+// read reads the roster, adopts it, and renews the lease. It returns the record's CAS. A record that is missing or
+// corrupt counts as a rollback to the version zero.
 func (s *Service) read(ctx context.Context) (store.CAS, error) {
-	s.mu.Lock()
-	known, began := s.roster, time.Now()
-	s.mu.Unlock()
-	stored, cas, err := roster{}, store.CAS(0), errPaused
+	known, began := s.currentRoster(), time.Now()
+	record, err := store.Record{}, errPaused
 	if !s.opts.Paused() {
 		ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 		defer cancel()
-		stored, cas, err = readRoster(ctx, s.opts.Store)
+		record, err = s.opts.Store.Get(ctx, rosterKey)
+	}
+	var stored roster
+	if json.Unmarshal(record.Value, &stored) != nil || stored.Holders < 0 || stored.Holders > len(stored.Members) {
+		stored = roster{}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.storeErr = err
+	s.storeErr = unlessLost(err)
 	switch {
-	case err != nil:
+	case s.storeErr != nil:
 	case stored.Version > known.Version || stored.ID == known.ID:
-		s.roster.Waits = s.roster.Waits || (stored.Version == 0 && stored.Waits) // the record is corrupt
 		s.confirm(stored, began)
 	case s.roster.ID == known.ID:
 		s.isAhead = true
@@ -105,7 +96,15 @@ func (s *Service) read(ctx context.Context) (store.CAS, error) {
 		// Another founder may have completed writes, which this node lacks.
 		s.doubts = s.doubts || (stored.Lineage != "" && stored.Lineage != known.Lineage)
 	}
-	return cas, err
+	return cmp.Or(record.CAS, store.Absent), s.storeErr
+}
+
+// unlessLost returns the error of a read, or nil if that only says that the record is missing or corrupt.
+func unlessLost(err error) error {
+	if errors.Is(err, store.ErrNotFound) || errors.Is(err, store.ErrCorrupt) {
+		return nil
+	}
+	return err
 }
 
 // confirm takes a roster that the store has had after a moment. The caller holds s.mu.
@@ -130,30 +129,30 @@ func (s *Service) propose(ctx context.Context, base, next roster) bool {
 		return false
 	}
 	next.Version, next.ID = base.Version+1, newID()
-	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	encoded, _ := json.Marshal(next) // never fails
+	writing, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	began := time.Now()
-	err = writeRoster(ctx, s.opts.Store, next, cas)
+	_, err = s.opts.Store.Put(writing, rosterKey, encoded, store.PutOptions{CAS: cas, TTL: store.Forever})
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	if err == nil {
 		s.confirm(next, began)
 	} else if !errors.Is(err, store.ErrConflict) {
 		s.storeErr = err // until the next read, which also shows the outcome
 	}
+	s.mu.Unlock()
+	if err == nil && next.Holders > 0 && next.rank(s.opts.Self) < 0 {
+		_ = tell(ctx, s, next.Members[0].Node, rosterMethod, next) // or the successor reads it a little later
+	}
 	return err == nil
 }
 
-// announce tells the successor of this node that it leads. It would otherwise first wait for a batch.
-func (s *Service) announce(ctx context.Context) {
-	s.mu.Lock()
-	r := s.roster
-	s.mu.Unlock()
-	if r.rank(s.opts.Self) < 0 && len(r.Members) > 0 {
-		ctx, cancel := context.WithTimeout(ctx, stepTimeout)
-		defer cancel()
-		_, _ = cluster.Call(ctx, s.opts.Peers, r.Members[0].Node, rosterMethod, r)
-	}
+// tell makes a call that has no reply.
+func tell[C any](ctx context.Context, s *Service, node string, method cluster.Method[C, struct{}], c C) error {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	_, err := cluster.Call(ctx, s.opts.Peers, node, method, c)
+	return err
 }
 
 // serveRoster serves rosterMethod.
@@ -167,24 +166,16 @@ func (s *Service) serveRoster(_ context.Context, r roster) (struct{}, error) {
 
 // serveJoin serves joinMethod. It first calls the node back, since writes would stall for a member that it cannot reach.
 func (s *Service) serveJoin(ctx context.Context, node proto.Sender) (struct{}, error) {
-	s.mu.Lock()
-	r := s.roster
-	s.mu.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
-	defer cancel()
-	if _, err := cluster.Call(ctx, s.opts.Peers, node.Node, rosterMethod, r); err != nil {
-		return struct{}{}, err
-	}
+	err := tell(ctx, s, node.Node, rosterMethod, s.currentRoster())
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.leader == nil || s.roster.Apart || time.Now().Before(s.leader.active) || s.storeErr != nil {
-		return struct{}{}, errChanging
-	}
-	if s.roster.rank(node) < 0 {
+	// The node keeps asking. A request that waited here might add it after it has gone.
+	mayAdd := s.leader != nil && !s.roster.Apart && !time.Now().Before(s.leader.active) && s.storeErr == nil
+	if err == nil && mayAdd && s.roster.rank(node) < 0 {
 		s.leader.joiners[node] = true
 		signal(s.wake)
 	}
-	return struct{}{}, nil
+	return struct{}{}, err
 }
 
 // advance moves on to a later phase.
@@ -200,13 +191,10 @@ func (s *Service) advance(to phase) {
 
 // Join makes this node a member, and waits a moment for that. Call it before the node becomes ready.
 func (s *Service) Join(ctx context.Context) {
-	if !s.opts.Serves {
-		return
-	}
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	s.advance(joining)
-	for v := s.view.Load(); v.log == nil && v.obstacle == nil && clock.Sleep(ctx, retryPause) == nil; {
+	for v := s.view.Load(); s.opts.Serves && v.log == nil && v.obstacle == nil && clock.Sleep(ctx, retryPause) == nil; {
 		v = s.view.Load()
 	}
 }
@@ -216,46 +204,34 @@ func (s *Service) BeginLeave() { s.advance(leaving) }
 
 // Leave ends this node's membership. The last node saves the values in the store. Leave returns an error unless the
 // written values are safe elsewhere. Call it before the node stops serving, while Run is running.
-func (s *Service) Leave(ctx context.Context) error {
+func (s *Service) Leave() error {
 	s.advance(stopping)
-	waiting, progress := time.Now(), s.progress.Load()
-	for {
-		if latest := s.progress.Load(); latest != progress {
-			waiting, progress = time.Now(), latest
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for s.progressed = time.Now(); s.roster.rank(s.opts.Self) >= 0; {
+		waited, isStuck := time.Since(s.progressed), s.storeErr != nil || s.troubled > takeoverTicks
+		if s.isOnlyHolder() && waited > leaveTimeout {
+			s.stopErr = cmp.Or(s.storeErr, errors.New("no other node has taken them over"))
+			break
 		}
-		s.mu.Lock()
-		isMember, storeErr, err := s.roster.rank(s.opts.Self) >= 0, s.storeErr, s.stopErr
-		givesUp := time.Since(waiting) > leaveTimeout || (storeErr != nil && time.Since(waiting) > readEvery)
-		if isMember && givesUp && s.isOnlyHolder() {
-			err = errors.Join(errors.New("no other node has taken them over"), err, storeErr)
+		if !s.isOnlyHolder() && (waited > leaveTimeout || (isStuck && waited > readEvery)) {
+			break
 		}
 		s.mu.Unlock()
-		if isMember && !givesUp && clock.Sleep(ctx, retryPause) == nil {
-			continue
-		}
-		if err != nil {
-			return fmt.Errorf("written values of the application caches are lost: %w", err)
-		}
-		return ctx.Err()
+		time.Sleep(retryPause)
+		s.mu.Lock()
 	}
+	if s.stopErr != nil {
+		return fmt.Errorf("written values of the application caches are lost: %w", s.stopErr)
+	}
+	return nil
 }
 
-// isOnlyHolder reports whether this node has written values that no other is known to have. The caller holds s.mu.
-func (s *Service) isOnlyHolder() bool {
-	if !s.hasWrittenValues() {
-		return false
+// isOnlyHolder reports whether this node has written values that no other is known to have.
+func (at *standing) isOnlyHolder() bool {
+	if at.leader == nil {
+		return at.replica.values.hasWritten() && at.inbound.silent > takeoverTicks
 	}
-	if s.leader == nil {
-		return s.inbound.silent > takeoverTicks
-	}
-	if s.roster.Holders < 2 {
-		return true
-	}
-	backup := s.leader.followers[0]
-	return backup.isSilent() || backup.isLeaving
-}
-
-func (at *standing) hasWrittenValues() bool {
-	values := at.replica.values
-	return values.bytes() > values.lists[loadClass].bytes
+	isBackup := func(f *follower) bool { return f.holds && !f.isSilent() && !f.isLeaving }
+	return at.replica.values.hasWritten() && !slices.ContainsFunc(at.leader.followers, isBackup)
 }

@@ -22,12 +22,11 @@ const reservedPart = 4
 // concurrent use.
 type table struct {
 	names           *names
-	maxBytes, spare int // see share
+	maxBytes, spare int // see Service.ShareMemory
 	spaces          map[string]*space
-	lists           [classes]struct {
-		oldest, newest *entry
-		bytes          int
-	}
+	// Each class has a ring of its entries, which goes from a placeholder to the oldest, and on to the newest.
+	rings [classes]entry
+	sizes [classes]int
 }
 
 // space has the entries of one tenant.
@@ -49,7 +48,11 @@ type group struct {
 }
 
 func newTable(names *names, maxBytes int) *table {
-	return &table{names: names, maxBytes: maxBytes, spare: maxBytes, spaces: map[string]*space{}}
+	t := &table{names: names, maxBytes: maxBytes, spare: maxBytes, spaces: map[string]*space{}}
+	for c := range classes {
+		t.rings[c].newer, t.rings[c].older = &t.rings[c], &t.rings[c]
+	}
+	return t
 }
 
 // find returns the valid entry of a key, or nil. It does not count as a use.
@@ -148,58 +151,36 @@ func (t *table) use(e *entry) {
 }
 
 func (t *table) link(e *entry) {
-	list := &t.lists[e.class()]
-	e.older, e.newer = list.newest, nil
-	if list.newest == nil {
-		list.oldest = e
-	} else {
-		list.newest.newer = e
-	}
-	list.newest = e
-	list.bytes += e.size()
+	ring := &t.rings[e.class()]
+	e.older, e.newer = ring.older, ring
+	e.older.newer, ring.older = e, e
+	t.sizes[e.class()] += e.size()
 }
 
 func (t *table) unlink(e *entry) {
-	list := &t.lists[e.class()]
-	if e.older == nil {
-		list.oldest = e.newer
-	} else {
-		e.older.newer = e.newer
-	}
-	if e.newer == nil {
-		list.newest = e.older
-	} else {
-		e.newer.older = e.older
-	}
-	list.bytes -= e.size()
+	e.older.newer, e.newer.older = e.newer, e.older
+	t.sizes[e.class()] -= e.size()
 }
 
 // bytes returns the approximate memory of all entries.
-func (t *table) bytes() int {
-	return t.lists[loadClass].bytes + t.lists[largeClass].bytes + t.lists[smallClass].bytes
-}
+func (t *table) bytes() int { return t.sizes[loadClass] + t.sizes[largeClass] + t.sizes[smallClass] }
 
-// limit returns the bytes beyond which t evicts. Small written values are within it until they reach t.maxBytes.
-func (t *table) limit() int {
-	return min(t.maxBytes, max(t.spare, t.lists[smallClass].bytes+t.maxBytes/reservedPart))
-}
+func (t *table) hasWritten() bool { return t.bytes() > t.sizes[loadClass] }
 
-func (t *table) isCrowded() bool { return t.bytes() > t.limit()/4*3 }
+// reserved returns the bytes that t may have however much the sessions need.
+func (t *table) reserved() int { return t.sizes[smallClass] + t.maxBytes/reservedPart }
 
-// share implements [Service.ShareMemory].
-func (t *table) share(spare int) (kept int) {
-	t.spare = spare
-	t.evict(time.Now())
-	return min(t.bytes(), t.lists[smallClass].bytes+t.maxBytes/reservedPart)
-}
+// limit returns the bytes beyond which t evicts.
+func (t *table) limit() int { return min(t.maxBytes, max(t.spare, t.reserved())) }
 
 func (t *table) evict(now time.Time) {
 	for c := range classes {
-		for list := &t.lists[c]; list.oldest != nil && t.bytes() > t.limit(); {
-			if list.oldest.isValid(now) {
+		for t.sizes[c] > 0 && t.bytes() > t.limit() {
+			oldest := t.rings[c].newer
+			if oldest.isValid(now) {
 				t.names.countEviction(c, now)
 			}
-			t.remove(list.oldest)
+			t.remove(oldest)
 		}
 	}
 }

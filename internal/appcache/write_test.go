@@ -1,7 +1,6 @@
 package appcache
 
 import (
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"math"
@@ -11,10 +10,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"klatch/cluster"
-	"klatch/internal/testkit/fake"
-	"klatch/store"
 )
 
 func TestWritesActLikeRedis(t *testing.T) {
@@ -44,7 +39,7 @@ func TestWritesActLikeRedis(t *testing.T) {
 
 func TestOverlappingWritesRunOneAtATime(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *testCluster, key string) {
-		c.store.Inject(writes, fake.Delay(5*time.Millisecond))
+		c.nodes[0].change(func() { c.slow[link{c.nodes[0], c.nodes[1]}] = 5 * time.Millisecond })
 		together := func(op Op, value string) map[string]int {
 			var mu sync.Mutex
 			var requests sync.WaitGroup
@@ -88,10 +83,10 @@ func TestTouchAndIncrKeepTagsAndSetOnlyTheRightTTL(t *testing.T) {
 	})
 }
 
-func TestTouchReachesValueThatOwnerHasForgotten(t *testing.T) {
+func TestTouchReachesValueThatLeaderHasForgotten(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *testCluster, key string) {
 		holder := c.begin(0)
-		holder.fill(key, "value")
+		holder.fill(key, strings.Repeat("x", 2*smallBytes))
 		c.restart(func() {})
 		c.begin(3).write(Touch, key, "", "missing")
 		if got := c.nodes[4].checkFrom(holder.Position); got.Purged[key] == 0 {
@@ -110,9 +105,7 @@ func TestPutLeavesKeyEmptyIfOvertaken(t *testing.T) {
 				}
 				c.begin(0).fill(key, "kept by a client", teaTag) // so that the next put needs a purge
 				slow := c.begin(0)
-				c.deaf.Store(true) // only the put's own purge reveals the other one
 				c.invalidate(1, scope)
-				c.deaf.Store(false)
 				slow.write(op, key, "old", "dropped", teaTag)
 				c.begin(1).wantMiss(key)
 			}
@@ -146,21 +139,16 @@ func TestRepeatedDeleteSparesLockButOvertakesLoads(t *testing.T) {
 	})
 }
 
-func TestHotCounterAndEqualSetsSkipTheStore(t *testing.T) {
+func TestHotCounterAndEqualSetsSkipThePurge(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *testCluster, key string) {
-		wantWrites := func(want int) {
-			t.Helper()
-			if got := int(c.begin(0).Epoch); got != want {
-				t.Errorf("%d purges, want %d", got, want)
-			}
-		}
+		first := c.begin(0).Epoch
 		for i := range 100 {
 			c.begin(i%3).write(Set, key, fmt.Sprint(i), "stored")
 			if got := c.begin(0).item(key, false); !got.Private || textOf(got) != fmt.Sprint(i) {
 				t.Fatalf("get = %+v, want a private %d", got, i)
 			}
 		}
-		wantWrites(1)
+		c.wantEpoch(first + 1)
 		for range 100 {
 			if !c.begin(0).item(key, false).Private {
 				t.Fatal("a counter is lent, want it to stay private however often it is read")
@@ -174,44 +162,28 @@ func TestHotCounterAndEqualSetsSkipTheStore(t *testing.T) {
 			t.Fatal("a text that is only read is private, want it to be lent")
 		}
 		for range 100 {
-			time.Sleep(30 * time.Second)
+			time.Sleep(resultLifetime / 200)
 			c.begin(1).write(Set, key, "text", "stored")
 			c.begin(2).want(key, "text")
 		}
-		wantWrites(1)
+		c.wantEpoch(first + 1)
 		c.begin(1).write(Set, key, "other", "stored")
-		wantWrites(2)
+		c.wantEpoch(first + 2)
 	})
 }
 
 func TestWriteReachesEveryValueThatAClientMayKeep(t *testing.T) {
 	for name, keep := range map[string]func(c *testCluster, key string){
-		"a client of version 1": func(c *testCluster, key string) {
-			r := c.begin(0)
-			items, _ := r.node.Get(c.t.Context(), tenant, GetRequest{Header: r.Header, Keys: []string{key}})
-			if items[0].Status != Load {
-				c.t.Errorf("get = %+v, want an integer to be a miss", items)
-			}
-		},
 		"a value that does not decode": func(c *testCluster, key string) { c.begin(0).fill(key, "other") },
-		"the next owner": func(c *testCluster, key string) {
-			defer c.isolate(c.nodes[2], true, time.Hour)()
-			if got := c.begin(0).item(key, false); got.Status != Load || !got.Private {
-				c.t.Errorf("get = %+v, want a private load until the claim has ended", got)
-			}
-			time.Sleep(cluster.MaxLag)
-			if got := c.begin(0).item(key, false); got.Status != Load || got.Private {
-				c.t.Errorf("get = %+v, want a load that may be kept", got)
-			}
-		},
+		"the former leader":            func(c *testCluster, _ string) { c.nodes[0].leave() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			onCluster(t, func(t *testing.T, c *testCluster, key string) {
 				c.begin(0).write(Set, key, "1", "stored")
 				keep(c, key)
-				before := c.begin(0)
+				before := c.begin(1)
 				before.write(Set, key, "1", "stored")
-				if c.begin(0).Epoch == before.Epoch {
+				if c.begin(1).Epoch == before.Epoch {
 					t.Error("the set of an equal value has not purged the key")
 				}
 			})
@@ -241,70 +213,13 @@ func TestAbandonedAttemptChangesNothing(t *testing.T) {
 	}
 }
 
-func TestWriteWithoutOwnerInvalidatesOrFails(t *testing.T) {
+// A client that has given up on a write invalidates its key. The write must not follow that.
+func TestAbandonedWriteYieldsToInvalidation(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *testCluster, key string) {
-		c.begin(0).write(Set, key, "1", "stored")
-		heal := c.isolate(c.nodes[2], true, time.Hour)
-		for _, op := range []Op{Add, Incr, Touch} {
-			r := c.begin(0)
-			_, err := r.node.Put(t.Context(), tenant, putOf(r.Header, op, itemOf(key, "1")))
-			if !errors.Is(err, ErrNoOwner) {
-				t.Errorf("%s = %v, want ErrNoOwner", op, err)
-			}
-		}
-		c.begin(0).write(Set, key, "abandoned", "dropped")
-		heal() // the owner runs the writes in its socket
-		synctest.Wait()
-		c.begin(2).wantMiss(key)
-	})
-}
-
-func TestSetAfterMissFailsFastAndQuietly(t *testing.T) {
-	onCluster(t, func(t *testing.T, c *testCluster, key string) {
-		c.begin(0).write(Set, key, "old", "stored")
-		c.begin(0).fill(key, "kept by a client")
-		c.store.Inject(writes, fake.Delay(time.Minute))
-		began := time.Now()
-		c.begin(0).write(afterMiss, key, "new", "dropped")
-		c.begin(0).wantMiss(key)
-		if waited := time.Since(began); waited > afterMissTimeout {
-			t.Errorf("the page has waited for %v, want at most %v", waited, afterMissTimeout)
-		}
 		r := c.begin(2)
-		_, err := r.node.Put(t.Context(), tenant, putOf(r.Header, Add, itemOf(key, "lock")))
-		if !errors.Is(err, store.ErrUnavailable) {
-			t.Errorf("add = %v, want ErrUnavailable", err)
-		}
-	})
-}
-
-func TestPutWithoutIDLetsItsClientKeepTheValue(t *testing.T) {
-	onCluster(t, func(t *testing.T, c *testCluster, key string) {
-		put := func(r request, item Fill) *uint64 {
-			reply, err := r.node.Put(t.Context(), tenant,
-				PutRequest{FillRequest: FillRequest{r.Header, []Fill{item}}, AfterMiss: true})
-			if err != nil {
-				t.Fatal(err)
-			}
-			return reply.Items[0].Epoch
-		}
-		digest := func(text string) Fill {
-			sum := sha256.Sum256([]byte(text))
-			return Fill{Key: key, Digest: sum[:], TTL: 1000}
-		}
-		for i, step := range []struct {
-			item  Fill
-			epoch uint64
-		}{{itemOf(key, "a"), 1}, {itemOf(key, "a"), 1}, {itemOf(key, "b"), 2}, {digest("c"), 3}, {digest("c"), 3}} {
-			if got := put(c.begin(i%3), step.item); got == nil || *got != step.epoch {
-				t.Errorf("put %d: epoch = %v, want %d", i, got, step.epoch)
-			}
-		}
-		stale := c.begin(0)
 		c.invalidate(1, key)
-		c.begin(1).write(Set, key, "later", "stored")
-		if got := put(stale, itemOf(key, "stale")); got != nil {
-			t.Errorf("a stale put has the epoch %d, want none", *got)
+		if _, err := r.node.Put(t.Context(), tenant, putOf(r.Header, Set, itemOf(key, "abandoned"))); err != nil {
+			t.Error(err)
 		}
 		c.begin(2).wantMiss(key)
 	})
@@ -313,7 +228,7 @@ func TestPutWithoutIDLetsItsClientKeepTheValue(t *testing.T) {
 // Each load has another result, and each purge takes long enough for further requests to miss.
 func TestSetsOfHotKeySettle(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *testCluster, key string) {
-		c.store.Inject(writes, fake.Delay(5*time.Millisecond))
+		c.nodes[0].change(func() { c.slow[link{c.nodes[0], c.nodes[1]}] = 5 * time.Millisecond })
 		var requests sync.WaitGroup
 		var lastMiss atomic.Int64
 		for i := range 500 {
@@ -339,7 +254,7 @@ func TestSetsOfHotKeySettle(t *testing.T) {
 	})
 }
 
-func TestFullOwnerKeepsFreshValues(t *testing.T) {
+func TestFullLeaderKeepsFreshValues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 8<<20)
 		r := c.begin(0)
@@ -358,16 +273,13 @@ func TestFullOwnerKeepsFreshValues(t *testing.T) {
 
 func TestLargestValuesAreSharedOneForEachReply(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *testCluster, key string) {
-		small := key[1:] + "A"
-		for i := 0; cluster.Owner(c.nodes[0].owners(), small) != "2"; i++ {
-			small = keyScope(fmt.Sprint("small", i))
-		}
+		small := keyScope("small")
 		large := strings.Repeat("x", MaxValueBytes)
 		c.begin(0).write(Set, key, large, "stored")
 		c.begin(0).write(Set, small, "small", "stored")
 		r := c.begin(1)
 		r.want(key, large)
-		items, err := r.node.Get(t.Context(), tenant, GetRequest{Header: r.Header, Keys: []string{small, key}})
+		items, err := r.node.Get(t.Context(), tenant, GetRequest{Header: r.Header, Keys: []string{small, key}, Version: 2})
 		if err != nil || items[0].Status != Hit || items[1].Status != Pending {
 			t.Errorf("Get = %s, %s, %v, want hit and pending", items[0].Status, items[1].Status, err)
 		}
@@ -378,7 +290,7 @@ func TestMalformedWritesChangeNothing(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *testCluster, key string) {
 		r := c.begin(0)
 		for name, change := range map[string]func(*PutRequest){
-			"unknown op":        func(p *PutRequest) { p.Op = endClaim },
+			"unknown op":        func(p *PutRequest) { p.Op = "swap" },
 			"no ID":             func(p *PutRequest) { p.ID = "" },
 			"long ID":           func(p *PutRequest) { p.ID = strings.Repeat("x", maxIDBytes+1) },
 			"set after a miss":  func(p *PutRequest) { p.AfterMiss = true },
@@ -397,8 +309,6 @@ func TestMalformedWritesChangeNothing(t *testing.T) {
 				t.Errorf("%s: got %v, want ErrInvalid", name, err)
 			}
 		}
-		if n := c.store.Calls(writes); n != 0 {
-			t.Errorf("%d writes to the store, want none", n)
-		}
+		c.wantEpoch(r.Epoch)
 	})
 }

@@ -5,8 +5,6 @@ import (
 	"hash/fnv"
 	"slices"
 	"time"
-
-	"klatch/internal/clock"
 )
 
 // This file runs writes at the leader. A write takes effect there at once, for all of its keys, and returns once the
@@ -18,23 +16,12 @@ import (
 
 // serveWrite serves writeMethod.
 func (s *Service) serveWrite(ctx context.Context, c writeCall) (PutReply, error) {
-	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
-	defer cancel()
 	if s.view.Load().isApart {
 		return s.writeApart(ctx, c)
 	}
 	s.mu.Lock()
 	l, err := s.servingLeader()
-	for err == nil && time.Now().Before(l.active) {
-		pause := time.Until(l.active)
-		s.mu.Unlock()
-		if clock.Sleep(ctx, pause) != nil {
-			return PutReply{}, errChanging
-		}
-		s.mu.Lock()
-		l, err = s.servingLeader()
-	}
-	if err == nil && l.log.position()+1 >= l.limit { // also if the nodes are now apart
+	if err == nil && (time.Now().Before(l.active) || l.log.position()+1 >= s.roster.Limit || s.roster.Apart) {
 		err = errChanging
 	}
 	if err != nil {
@@ -81,19 +68,15 @@ func (l *leader) write(c *writeCall, now time.Time) PutReply {
 
 func (l *leader) isStale(c *writeCall) bool {
 	sent := c.Request.Epoch
-	if !l.log.continues(c.Tenant, c.Request.Position) || sent > l.log.epoch(c.Tenant) {
-		return true
-	}
 	isInvalidated := func(item Fill) bool { return sent < l.log.generation(c.Tenant, item.Key).Invalidated }
-	return sent < max(l.begins.Term, l.results.minEpochs[c.Tenant]) || slices.ContainsFunc(c.Request.Items, isInvalidated)
+	return !l.log.knows(c.Tenant, c.Request.Position) || sent < max(l.begins.Term, l.results.minEpochs[c.Tenant]) ||
+		slices.ContainsFunc(c.Request.Items, isInvalidated)
 }
 
 // put runs a put for the first time.
 func (l *leader) put(c *writeCall, id uint64, now time.Time) []PutResult {
-	type lending struct{ lent, isSole bool }
-	var lendings []lending // for each of next.Values
 	req, next := &c.Request, l.log.next(c.Tenant)
-	outcome := result{ID: id, Tenant: c.Tenant, Sent: req.Epoch, Statuses: make([]WriteStatus, len(req.Items))}
+	outcome := &result{ID: id, Tenant: c.Tenant, Sent: req.Epoch, Statuses: make([]WriteStatus, len(req.Items))}
 	for i, item := range req.Items {
 		old := l.values.find(c.Tenant, item.Key, now)
 		var does effect
@@ -120,26 +103,19 @@ func (l *leader) put(c *writeCall, id uint64, now time.Time) []PutResult {
 				g.Deleted = next.Epoch
 			}
 			next.Purged = append(next.Purged, g)
+			l.loads.end(loadKey{c.Tenant, item.Key})
 		}
 		if does.next != nil {
 			does.next.Score = scoreAfter(old, does.next)
+			does.next.lent, does.next.isSole = !purges && old.lent, !does.purges
 			next.Values = append(next.Values, *does.next)
-			lendings = append(lendings, lending{lent: !purges && old.lent, isSole: !does.purges})
 		}
 	}
 	if len(next.Purged) == 0 {
 		next.Epoch, next.Floor = 0, 0
 	}
-	next.Name, next.Results = &req.Name, []result{outcome}
+	next.Name, next.Results = &req.Name, []*result{outcome}
 	l.commit(next, now)
-	for i, v := range next.Values {
-		if e := l.values.find(c.Tenant, v.Key, now); e != nil {
-			e.lent, e.isSole = lendings[i].lent, lendings[i].isSole
-		}
-	}
-	for _, g := range next.Purged {
-		l.loads.end(loadKey{c.Tenant, g.Scope})
-	}
 	return outcome.items()
 }
 

@@ -16,7 +16,7 @@ const maxSavedBytes = 128 << 20
 func (s *services) newApplicationCaches() *appcache.Service {
 	return appcache.New(appcache.Options{
 		Self: s.self, Peers: s.publisher, Serves: s.config.HTTP != "", Gossips: s.config.Gossip != "",
-		Registered: s.storage.caching, Exited: s.publisher.Cluster.IncarnationExited,
+		Registered: s.storage.caching, Unreachable: s.publisher.isUnreachable,
 		Store: s.storage.scans, Paused: s.storage.observed.Refuses, SaveBytes: s.storage.roomForCaches,
 		StaleIfError: s.config.Near.StaleIfError, Purges: s.purges,
 		MaxBytes: s.config.ApplicationCacheBytes, Problems: s.problems,
@@ -56,4 +56,10 @@ func (s *storage) roomForCaches(ctx context.Context) int {
 		return maxSavedBytes
 	}
 	return int(min(maxSavedBytes, max(float64(capacity)*(1-fullness)/4, 0)))
+}
+
+// isUnreachable implements appcache.Options.Unreachable.
+func (p *publisher) isUnreachable(node proto.Sender) bool {
+	incarnation, reached := p.Incarnation(node.Node)
+	return !reached || incarnation != node.Incarnation
 }

@@ -279,7 +279,7 @@ func (n *Node) drain(waitForBalancers bool) error {
 		case <-n.leaving: // a second leave request skips the grace period
 		}
 	}
-	return n.appCaches.Leave(context.Background())
+	return n.appCaches.Leave()
 }
 
 // stop runs the remaining phases. It goes on after an error.

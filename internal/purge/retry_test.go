@@ -15,10 +15,10 @@ func TestPurgeLaterRepeatsAPurgeThatFailsAgainDuringItsRetry(t *testing.T) {
 		before := p.request(0, "coffee").Epoch
 		p.store.Inject(fake.Put, func(op *fake.Op) error {
 			p.store.Inject(fake.Put, nil)
-			defer r.purgeLater(shop, Invalidation{Scopes: []string{"tea"}})
+			defer r.purgeLater(shop, []string{"tea"})
 			return op.Apply()
 		})
-		r.purgeLater(shop, Invalidation{Scopes: []string{"tea"}})
+		r.purgeLater(shop, []string{"tea"})
 		time.Sleep(3 * retryInterval)
 		p.wants(false, before+1, "tea")
 		p.wants(true, before+2, "tea")

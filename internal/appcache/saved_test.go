@@ -1,0 +1,141 @@
+package appcache
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"klatch/internal/testkit/fake"
+	"klatch/store"
+)
+
+func TestRestartOfAllNodesKeepsValuesAndPositions(t *testing.T) {
+	for _, nodes := range []int{1, 3} {
+		synctest.Test(t, func(t *testing.T) {
+			c, key := newCluster(t, nodes, 16<<20), keyScope("key")
+			verify, behind := c.writeValues(), c.begin(0)
+			behind.write(Set, key, "value", "stored")
+			current := c.begin(0)
+			n := c.restart(func() { time.Sleep(4 * time.Minute) })
+			verify()
+			if got := n.begin().item(key, false); got.TTL > 6*60_000 || got.TTL < 5*60_000 {
+				t.Errorf("get = %+v, want its TTL to have run on", got)
+			}
+			if got := n.checkFrom(current.Position); got.Reset || got.Everything {
+				t.Errorf("Check = %+v, want the client to keep its values", got)
+			}
+			if got := n.checkFrom(behind.Position); !got.Everything {
+				t.Errorf("Check = %+v, want everything for a client that has missed a purge", got)
+			}
+			if _, err := c.store.Get(t.Context(), partKey(0)); !errors.Is(err, store.ErrNotFound) {
+				t.Errorf("the saved values: %v, want them to be deleted", err)
+			}
+		})
+	}
+}
+
+func TestCrashDoesNotBringBackSavedValues(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, code := newCluster(t, 1, 16<<20), keyScope("code")
+		c.begin(0).write(Set, code, "secret", "stored")
+		c.store.Inject(fake.Delete, fake.Fail(store.ErrUnavailable))
+		n := c.restart(func() {})
+		n.begin().write(Delete, code, "", "deleted")
+		n.stop()
+		n = c.join()
+		c.settle()
+		n.begin().wantMiss(code)
+	})
+}
+
+func TestFounderDiscardsSavedValuesThatMayBeOld(t *testing.T) {
+	for name, meanwhile := range map[string]func(*testCluster){
+		// A rollback that any node detects has the same effect on the purge record.
+		"a node without a roster has written": func(c *testCluster) {
+			other := c.add(func(o *Options) { o.Serves = false })
+			defer other.stop()
+			if _, err := other.opts.Purges.Purge(c.t.Context(), purgeSpace(tenant), teaTag); err != nil {
+				c.t.Error(err)
+			}
+		},
+		"a part is missing": func(c *testCluster) { _ = c.store.Delete(c.t.Context(), partKey(0), store.Any) },
+		"a part has changed": func(c *testCluster) {
+			record, _ := c.store.Get(c.t.Context(), partKey(0))
+			changed := strings.Replace(string(record.Value), "secret", "sacred", 1)
+			_, _ = c.store.Put(c.t.Context(), partKey(0), []byte(changed), store.PutOptions{TTL: store.Forever})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onCluster(t, func(t *testing.T, c *testCluster, key string) {
+				c.begin(0).write(Set, key, "secret", "stored")
+				before := c.begin(0).Position
+				n := c.restart(func() { meanwhile(c) })
+				n.begin().wantMiss(key)
+				if got := n.checkFrom(before); !got.Reset && !got.Everything {
+					t.Errorf("Check = %+v, want the client to drop its values", got)
+				}
+			})
+		})
+	}
+}
+
+func TestPositionDoesNotSurviveAnOlderCopyOfTheStore(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *testCluster, key string) {
+		c.begin(0).fill(key, "value")
+		var restore func()
+		n := c.restart(func() { restore = c.copyStore() })
+		c.invalidate(3, teaTag)
+		later := n.begin().Position
+		n = c.restart(restore)
+		c.invalidate(6, key) // with the same epoch
+		if got := n.checkFrom(later); !got.Reset || n.names.resets.Load() != 1 {
+			t.Errorf("Check = %+v, want a reset, and that to be counted", got)
+		}
+	})
+}
+
+func TestLastNodeSavesSmallWrittenValuesFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, 16<<20)
+		c.saveBytes = 100 << 10
+		r := c.begin(0)
+		for i := range 200 {
+			r.write(Set, keyScope(fmt.Sprint("page", i)), strings.Repeat("x", 10<<10), "stored")
+			r.fill(keyScope(fmt.Sprint("load", i)), strings.Repeat("x", 1<<10))
+			r.write(Set, keyScope(i), "code", "stored")
+		}
+		before := c.store.Bytes()
+		if err := c.nodes[0].tryLeave(); err == nil || !strings.Contains(err.Error(), "100 KiB") {
+			t.Errorf("Leave = %v, want it to report the values that do not fit", err)
+		}
+		if written := c.store.Bytes() - before; written > 110<<10 {
+			t.Errorf("%d bytes are saved, want about 100 KiB", written)
+		}
+		r = c.join().begin()
+		for i := range 200 {
+			r.want(keyScope(i), "code")
+		}
+	})
+}
+
+func TestLastNodeReportsAFullStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, 16<<20)
+		c.writeValues()
+		c.store.Inject(fake.Put, func(op *fake.Op) error {
+			if op.Key == partKey(1) {
+				return store.ErrFull
+			}
+			return op.Apply()
+		})
+		if err := c.nodes[0].tryLeave(); !errors.Is(err, store.ErrFull) {
+			t.Errorf("Leave = %v, want ErrFull", err)
+		}
+		if _, err := c.store.Get(t.Context(), partKey(0)); !errors.Is(err, store.ErrNotFound) {
+			t.Errorf("the first part: %v, want it to be deleted", err)
+		}
+	})
+}
