@@ -886,6 +886,13 @@ paths:
                     description: |
                       How many more voters of the embedded store may fail without stopping writes. Negative if the
                       store has no quorum, and absent with any other store.
+                  cache:
+                    type: object
+                    description: The nodes that hold the application caches. Absent if this node lacks the HTTP API.
+                    properties:
+                      leader: { type: string }
+                      backup: { type: string, description: Absent if only the leader has the written values. }
+                      apart: { type: boolean, description: Several nodes without gossip serve the caches. }
                   problems: { type: array, items: { $ref: "#/components/schemas/NodeProblem" } }
   /v1/cluster/join:
     post:
@@ -1522,10 +1529,6 @@ paths:
                   everything:
                     type: boolean
                     description: In place of `purged`, if there are over 16,384 or they are unknown.
-                  unstored:
-                    type: array
-                    items: { $ref: "#/components/schemas/CacheScope" }
-                    description: The scopes whose invalidation has failed, and is being retried.
                   reset:
                     type: boolean
                     description: The client must drop all of its values and epochs. The new epoch may be lower.
@@ -1535,13 +1538,13 @@ paths:
     post:
       operationId: getFromApplicationCache
       security: [{ token: [write] }]
-      summary: Get values from the owners of their keys
+      summary: Get values from the leader
       description: |
-        If an owner has no value, one client gets `load`, and the others get `pending`. After three seconds, and then at
+        If the leader has no value, one client gets `load`, and the others get `pending`. After three seconds, and then at
         doubling intervals, another client gets `load`.
 
-        A value is also `pending` if it would take the response beyond 700 KiB, unless it is the first. A get waits for up
-        to a second for a write of its key.
+        A value is also `pending` if it would take the response beyond 700 KiB, unless it is the first. If no leader responds, the
+        status is 503, and never a miss.
       parameters: [{ $ref: "#/components/parameters/CacheCheck" }]
       requestBody:
         required: true
@@ -1551,17 +1554,12 @@ paths:
               allOf:
                 - { $ref: "#/components/schemas/CacheHeader" }
                 - type: object
-                  required: [keys]
+                  required: [keys, version]
                   properties:
                     keys: { type: array, minItems: 1, maxItems: 500, items: { $ref: "#/components/schemas/CacheScope" } }
                     sinceCheck: { type: boolean, description: Takes `since` from the check in `Klatch-Cache-Check`. }
                     wait: { type: boolean, description: "If all keys are pending, wait for up to a second." }
-                    version:
-                      type: integer
-                      enum: [1, 2]
-                      description: |
-                        With 2, the client understands `integer` and `private`. Otherwise it may keep each value that it
-                        gets, and an integer is a miss.
+                    version: { const: 2, description: The client understands `integer` and `private`. }
       responses:
         "200":
           description: An item for each key, in order. There are none if the response cannot carry the requested check.
@@ -1593,7 +1591,7 @@ paths:
       security: [{ token: [write] }]
       summary: Report the results of loads
       description: |
-        An owner keeps the first value none of whose scopes has been purged after `since`. Nothing is written to the store.
+        The leader keeps the first value none of whose scopes has been purged after `since`. Nothing is written to the store.
       requestBody:
         required: true
         content:
@@ -1603,11 +1601,11 @@ paths:
                 - { $ref: "#/components/schemas/CacheFill" }
                 - type: object
                   properties:
-                    version: { type: integer, enum: [1, 2], description: "With 2, the response lists the conflicts." }
+                    version: { const: 2 }
           application/vnd.klatch.values: { schema: { $ref: "#/components/schemas/WithValues" } }
       responses:
         "200":
-          description: The owners have the values, have other ones, or have dropped them.
+          description: The leader has the values, has other ones, or has dropped them.
           content:
             application/json:
               schema:
@@ -1617,8 +1615,7 @@ paths:
                   conflicts:
                     type: array
                     items: { $ref: "#/components/schemas/CacheScope" }
-                    description: The keys for which the owners have other values. The client drops its own.
-        "204": { description: "The same, without `version`." }
+                    description: The keys for which the leader has other values. The client drops its own.
         "400": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
   /v1/application-caches/put:
@@ -1627,8 +1624,9 @@ paths:
       security: [{ token: [write] }]
       summary: Set, add, increment, touch or delete values
       description: |
-        The owner of each key runs its writes one at a time. [The client specification](contributing/cache-protocol.md#writes)
-        explains each `op`. After a 503, each item may have been applied or not.
+        The leader runs a write for all of its keys at once, and responds once its backup has the values.
+        [The client specification](contributing/cache-protocol.md#writes) explains each `op`. After a 503, the write may have
+        been applied or not. Several nodes without gossip respond with 501 to `set`, `add`, `incr` and `touch`.
       parameters: [{ $ref: "#/components/parameters/CacheCheck" }]
       requestBody:
         required: true
@@ -1638,6 +1636,7 @@ paths:
               allOf:
                 - { $ref: "#/components/schemas/CacheFill" }
                 - type: object
+                  required: [id]
                   properties:
                     op:
                       type: string
@@ -1650,7 +1649,7 @@ paths:
                     id:
                       type: string
                       maxLength: 64
-                      description: Random, and the same in all attempts of a write. Only `put` may lack it.
+                      description: Random, and the same in all attempts of a write.
           application/vnd.klatch.values: { schema: { $ref: "#/components/schemas/WithValues" } }
       responses:
         "200":
@@ -1671,12 +1670,10 @@ paths:
                         status:
                           type: string
                           enum: [stored, dropped, deleted, exists, missing, notInteger, overflow, stale]
-                          description: After `stale`, which needs an `id`, the client checks, and sends the item again.
+                          description: If one item is `stale`, all are. The client checks, and sends the write again.
                         integer: { type: integer, format: int64, description: "The sum, after `incr`." }
-                        epoch:
-                          type: integer
-                          description: At which the client may keep its stored value. Only without an `id`.
         "400": { $ref: "#/components/responses/Problem" }
+        "501": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
   /v1/application-caches/invalidate:
     post:
@@ -1684,8 +1681,7 @@ paths:
       security: [{ token: [write] }]
       summary: Invalidate keys, tags or whole caches
       description: |
-        Waits until no node can serve the old values, which takes up to four seconds if a node is unreachable. If the store
-        is down, the nodes retry the invalidation, and their checks list it as `unstored`.
+        Waits until no node can serve the old values, which takes up to four seconds if a node has failed.
       parameters: [{ $ref: "#/components/parameters/CacheCheck" }]
       requestBody:
         required: true
@@ -1700,7 +1696,7 @@ paths:
                   type: array
                   maxItems: 1024
                   items: { $ref: "#/components/schemas/CacheScope" }
-                  description: The caches that the scopes belong to. They take their place if too many invalidations fail.
+                  description: The caches that the scopes belong to. It has no effect.
       responses:
         "204": { description: Every later check includes the invalidation. }
         "400": { $ref: "#/components/responses/Problem" }
@@ -1711,7 +1707,7 @@ paths:
       security: [{ token: [admin] }]
       summary: Invalidate values of an application cache by name
       description: |
-        Only on the admin listener. If no live node has seen the cache, the response is 404, but the purge is stored anyway.
+        Only on the admin listener. If no live node has seen the cache, the response is 404, but the purge is made anyway.
       requestBody:
         required: true
         content:

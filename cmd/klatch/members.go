@@ -18,8 +18,9 @@ func newMembers() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "members",
 		Short: "List the members of the cluster",
-		Long: `List the members of the cluster. With the embedded store, ROLE says which of them hold the data, and LAG
-by how many log entries each trails the others. The last line says which failures the store tolerates.`,
+		Long: `List the members of the cluster. CACHE names the leader and the backup of the application caches.
+With the embedded store, ROLE says which members hold the data, and LAG by how many log entries each
+trails the others. The last line then says which failures the store tolerates.`,
 		Example: `  klatch members
   klatch members --admin http://127.0.0.1:8003  # of klatch demo, which make run starts
   klatch members -o json`,
@@ -42,13 +43,14 @@ func printMembers(w io.Writer, status admin.Status) {
 	if embedded {
 		part = "ROLE\tLAG\t"
 	}
-	fmt.Fprintf(w, "NAME\tSTATE\tHTTP\tADMIN\tGOSSIP\t%sRELEASE\n", part)
+	fmt.Fprintf(w, "NAME\tSTATE\tHTTP\tADMIN\tGOSSIP\t%sCACHE\tRELEASE\n", part)
 	for _, m := range status.Members {
 		if embedded {
 			part = describePart(m.StorePart)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s%s\n", m.Name, m.State,
-			cmp.Or(m.HTTP, "-"), cmp.Or(m.Admin, "-"), cmp.Or(m.Address, "-"), part, cmp.Or(m.Release, "-"))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s%s\t%s\n", m.Name, m.State,
+			cmp.Or(m.HTTP, "-"), cmp.Or(m.Admin, "-"), cmp.Or(m.Address, "-"), part,
+			cmp.Or(status.Cache.Of(m.Name), "-"), cmp.Or(m.Release, "-"))
 	}
 	if embedded {
 		fmt.Fprintln(w, status.Store)

@@ -69,6 +69,9 @@ func statusLines(summary admin.Overview, result admin.Status) []terminal.Line {
 		lines = append(lines, terminal.Line{Text: text})
 	}
 	lines = append(lines, terminal.Line{Text: describeSessions(summary.Sessions, time.Now())})
+	if roles := result.Cache.Sentence(); roles != "" {
+		lines = append(lines, terminal.Line{Text: roles})
+	}
 	if summary.Usage != "" {
 		lines = append(lines, terminal.Line{Text: "Stored data: " + summary.Usage})
 	}

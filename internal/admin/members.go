@@ -31,7 +31,8 @@ type Status struct {
 	Readiness
 	Store string `json:"store"` // the store's self-description, if any
 	// FaultTolerance is how many more voters of the embedded store may fail. It is nil with any other store.
-	FaultTolerance *int `json:"faultTolerance,omitempty"`
+	FaultTolerance *int       `json:"faultTolerance,omitempty"`
+	Cache          CacheRoles `json:"cache,omitzero"`
 }
 
 // Member describes a cluster member.
@@ -54,7 +55,7 @@ func (s *Service) Status(ctx context.Context) Status {
 	holders := s.Node.StoreMembers()
 	return Status{
 		Readiness: s.Readiness(), Members: s.members(holders), Store: s.Node.DescribeStore(ctx),
-		FaultTolerance: faultTolerance(holders),
+		FaultTolerance: faultTolerance(holders), Cache: s.CacheRoles(),
 	}
 }
 

@@ -53,6 +53,8 @@ var worstFirst = []string{
 	health.OtherCluster.Name, failed, health.OtherStore.Name, health.StoreKey.Name, health.NameTaken.Name,
 	health.ClockOff.Name, health.Unreachable.Name, health.MemberFailed.Name, health.DiskSlow.Name, health.Isolated.Name,
 	health.StoreDegraded.Name, health.StoreWaiting.Name, silent,
+	// The caches fail, or lose values. A failed node or link is usually the cause.
+	health.CacheUnavailable.Name, health.CacheFull.Name,
 	// Requests fail, but a stranger can cause this, and must not be able to hide a failed node.
 	health.TokensRefused.Name, health.SpaceScarce.Name,
 	// The harm is over. This warning lasts for 15 minutes after every restore, and must not hide a new failure.

@@ -120,6 +120,7 @@ func (c *testCluster) add(change ...func(*Options)) *testNode {
 	go func() {
 		defer close(ended)
 		n.Run(ctx)
+		<-ctx.Done()
 		purges.Close()
 		engine.Close()
 	}()
@@ -186,11 +187,11 @@ func (c *testCluster) restart(meanwhile func()) *testNode {
 func (c *testCluster) settle() {
 	c.t.Helper()
 	isUnsettled := func(n *testNode) bool {
-		role, copies := n.Status()
+		role, holders := n.Status()
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		isWaiting := n.leader != nil && time.Now().Before(n.leader.active)
-		isWhole := copies == min(2, len(c.running())) && len(n.roster.Members) == len(c.running())
+		isWhole := len(holders) == min(2, len(c.running())) && len(n.roster.Members) == len(c.running())
 		return role == "" || isWaiting || (role != Apart && !isWhole) || !n.view.Load().serves(time.Now())
 	}
 	for began := time.Now(); slices.ContainsFunc(c.running(), isUnsettled); time.Sleep(tickEvery) {

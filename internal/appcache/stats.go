@@ -162,7 +162,7 @@ func (s *Service) Summaries(tenant string) (all []Summary) {
 
 // WriteMetrics writes the metrics of all caches. Caches of different tenants with the same names are added up.
 func (s *Service) WriteMetrics(out metrics.Writer) {
-	own, copies := s.Status()
+	own, holders := s.Status()
 	for _, role := range []Role{Leader, Backup, Member, Apart} {
 		has := 0.0
 		if role == own {
@@ -173,7 +173,8 @@ func (s *Service) WriteMetrics(out metrics.Writer) {
 			has, "role", string(role))
 	}
 	out.Gauge("klatch_application_cache_copies",
-		"Nodes that have all written values of the application caches. With 1, there is no backup.", float64(copies))
+		"Nodes that have all written values of the application caches. With 1, there is no backup.",
+		float64(len(holders)))
 	evictions := metrics.Counts{}
 	for c, name := range classNames {
 		evictions[name] = s.names.evictions[c].Load()

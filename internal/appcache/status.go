@@ -33,22 +33,27 @@ const (
 	Apart  Role = "apart"  // it is one of several nodes without gossip
 )
 
-// Status returns this node's role, and the number of nodes that have all written values.
-func (s *Service) Status() (_ Role, copies int) {
+// Status returns this node's role, and the names of the nodes that have all written values: the leader, and its backup
+// if it has one. A node without the HTTP API knows none.
+func (s *Service) Status() (role Role, holders []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	r := s.roster
-	switch rank := r.rank(s.opts.Self); {
-	case r.Apart && s.opts.Serves:
-		return Apart, 0
-	case rank < 0 || !s.replica.isComplete:
-		return "", r.Holders
-	case rank == 0:
-		return Leader, r.Holders
-	case rank < r.Holders:
-		return Backup, r.Holders
+	r, rank := s.roster, s.roster.rank(s.opts.Self)
+	if !s.opts.Serves {
+		return "", nil
 	}
-	return Member, r.Holders
+	for _, m := range r.Members[:r.Holders] {
+		holders = append(holders, m.Node)
+	}
+	switch {
+	case r.Apart:
+		role = Apart
+	case rank >= 0 && rank < r.Holders:
+		role = []Role{Leader, Backup}[rank]
+	case rank >= 0 && s.replica.isComplete:
+		role = Member
+	}
+	return role, holders
 }
 
 // obstacle returns why this node cannot serve the caches, however long a call waits. The caller holds s.mu.
@@ -57,6 +62,8 @@ func (s *Service) obstacle() error {
 	switch {
 	case s.stopped:
 		return errStopped
+	case !s.opts.Serves && r.Holders == 0 && !r.Apart:
+		return errNoLeader
 	case s.hasOldNodes():
 		return errOldNodes
 	case !s.opts.Gossips && r.Holders > 0 && s.registered[r.Members[0].sender()] == proto.CachingWithGossip:

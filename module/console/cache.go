@@ -22,6 +22,7 @@ type cachePage struct {
 	PurgesPages  bool     // there is an HTTP cache, and this node has the action that purges it
 	Tagged       []string // the Go caches that the visitor can purge by tag
 	Applications []string // those that have caches
+	Roles        string   // of the nodes that hold those caches
 }
 
 // cacheRow is one cache on the Cache page.
@@ -50,6 +51,7 @@ func (c *console) showCaches(r page.Request) (any, error) {
 	if !allTenants {
 		caches = caches.ForOneTenant()
 	}
+	data.Roles = r.Admin.CacheRoles().Sentence()
 	for _, cache := range caches.Items {
 		switch cache.Kind {
 		case agent.GoCache:

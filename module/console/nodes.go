@@ -16,7 +16,8 @@ import (
 type row struct {
 	admin.Node
 	load
-	Listed admin.Member // as klatch members shows it; set only on the Nodes page
+	Listed    admin.Member // as klatch members shows it; set only on the Nodes page
+	CacheRole string       // likewise
 }
 
 // listNodes lists the same nodes as klatch members. A stopped voter of the embedded store is among them, although it
@@ -27,11 +28,12 @@ func listNodes(r page.Request) (any, error) {
 		reported[n.Name] = n
 	}
 	var rows []row
+	roles := r.Admin.CacheRoles()
 	for _, m := range r.Admin.Members() {
 		n := reported[m.Name]
 		n.Name = m.Name
 		n.Address = m.Address
-		rows = append(rows, row{Node: n, load: loadOf(n, time.Now()), Listed: m})
+		rows = append(rows, row{Node: n, load: loadOf(n, time.Now()), Listed: m, CacheRole: roles.Of(m.Name)})
 	}
 	return rows, nil
 }
