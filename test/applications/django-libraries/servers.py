@@ -1,4 +1,4 @@
-"""Starts klatch nodes, Redis and the project in shop on loopback. Each process ends with the given ExitStack."""
+"""Starts klatch nodes, their store, Redis and the project in shop. Each process ends with the given ExitStack."""
 
 import contextlib
 import http.client
@@ -6,6 +6,8 @@ import json
 import os
 import re
 import shlex
+import shutil
+import signal
 import socket
 import subprocess
 import sys
@@ -43,16 +45,34 @@ def fetch(port, path, body=None, headers=None):
         return response
 
 
+@contextlib.contextmanager
+def paused(*pids):
+    def send(number):
+        for pid in pids:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, number)
+
+    send(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        send(signal.SIGCONT)
+
+
 class Site:
     """A directory with a database, and the processes that use it."""
 
-    def __init__(self, stack, nodes=3, store="sqlite"):
+    def __init__(self, stack, nodes=3, store="sqlite", flags=()):
         self._stack = stack
         self._store = store
+        self._flags = list(flags)
         self.directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         self.nodes = []
-        if store == "cluster":
-            subprocess.run([BINARY, "init", self.directory / "n0"], check=True, capture_output=True)
+        if store != "sqlite":
+            subprocess.run([BINARY, "init", self.directory / "n0"], env={}, check=True, capture_output=True)
+            self._flags.append("--secret-file=n0/secret")
+        if store == "postgres":
+            self._start_postgres()
         for _ in range(nodes):
             self.add_node()
 
@@ -61,32 +81,88 @@ class Site:
         ports = {listener: free_port() for listener in ("http", "admin", "gossip")}
         flags = [f"--{listener}=127.0.0.1:{port}" for listener, port in ports.items()]
         if self._store == "cluster":
-            flags += [f"--store=cluster:{name}", "--secret-file=n0/secret"]
+            flags.append(f"--store=cluster:{name}")
         if self.nodes:
             flags.append(f"--join=127.0.0.1:{self.nodes[0].ports['gossip']}")
-        node = self._start([BINARY, "serve", f"--name={name}", *flags], {})
-        node.ports = ports
-        self.nodes.append(node)
-        until(lambda: fetch(ports["http"], "/readyz").status == 200)
+        self.nodes.append(self._start_node([BINARY, "serve", f"--name={name}", *flags, *self._flags], ports))
         for other in self.nodes:
             until(lambda other=other: name in re.findall(r'"(n\d)"', fetch(other.ports["http"], "/v1/members").text))
+
+    def _start_node(self, command, ports):
+        node = self._start(command, {})
+        node.ports = ports
+        until(lambda: fetch(ports["http"], "/readyz").status == 200)
+        return node
+
+    def restart(self, process):
+        """Wait until a node or Redis has exited, and start it again."""
+        process.wait(120)
+        if process in self.nodes:
+            self.nodes[self.nodes.index(process)] = self._start_node(process.args, process.ports)
+        else:
+            self._start_redis(process.args, process.port)
+
+    def metric(self, node, name, label=""):
+        """Return the sum of the series that match the regular expression label."""
+        lines = fetch(node.ports["admin"], "/metrics").text.splitlines()
+        return sum(float(line.split()[-1]) for line in lines if re.match(rf"{name}\b.*{label}", line))
+
+    def with_role(self, role):
+        """Wait until two nodes hold the written values, and return the node that has a role in the cache."""
+
+        def find():
+            if all(self.metric(node, "klatch_application_cache_copies") == 2 for node in self.nodes):
+                found = [node for node in self.nodes if self.metric(node, "klatch_application_cache_role", f'"{role}"')]
+                return len(found) == 1 and found[0]
+
+        return until(find)
+
+    def _start_postgres(self):
+        initdb = shutil.which("initdb") or max(Path("/usr/lib/postgresql").glob("*/bin/initdb"))
+        directory = self._stack.enter_context(tempfile.TemporaryDirectory())
+        user = None
+        if os.getuid() == 0:  # PostgreSQL refuses to run as root
+            user = "nobody"
+            shutil.chown(directory, user)
+        options = {"cwd": directory, "user": user, "stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
+        subprocess.run([initdb, "--username=postgres", "--no-sync", "data"], check=True, **options)
+        programs = Path(initdb).resolve().parent
+        self._postgres = subprocess.Popen([programs / "postgres", "-D", "data", "-k", directory, "-h", ""], **options)
+        self._stack.callback(self._postgres.wait)
+        self._stack.callback(self._postgres.send_signal, signal.SIGQUIT)
+        until(lambda: subprocess.run([programs / "pg_isready", "-q", "-h", directory]).returncode == 0)
+        self._flags += [f"--store=postgres:///postgres?host={directory}", "--store.user=postgres"]
+
+    @contextlib.contextmanager
+    def postgres_paused(self):
+        pid = self._postgres.pid
+        with paused(pid), paused(*map(int, subprocess.check_output(["pgrep", "-P", str(pid)]).split())):
+            yield
 
     def status(self):
         command = [BINARY, "status", f"--admin=127.0.0.1:{self.nodes[0].ports['admin']}"]
         return subprocess.run(command, cwd=self.directory, capture_output=True, text=True).stdout
 
     def store_writes(self):
-        """Return how often the nodes have written a purge to their store."""
-        metrics = "".join(fetch(node.ports["admin"], "/metrics").text for node in self.nodes)
-        lines = [line for line in metrics.splitlines() if line.startswith("klatch_store_operations_total")]
-        return sum(int(float(line.split()[-1])) for line in lines if 'verb="put"' in line and "purge" in line)
+        """Return how often the nodes have written to their store, other than to renew their registrations."""
+        label = 'kind="(?!node").*verb="(put|delete|transact)"'
+        return int(sum(self.metric(node, "klatch_store_operations_total", label) for node in self.nodes))
 
-    def start_redis(self):
-        """Return the entry of CACHES for a new Redis server."""
+    def start_redis(self, *flags):
+        """Return the entry of CACHES for a new Redis server, whose process is in the attribute redis."""
         port = free_port()
-        self._start(["redis-server", "--bind", "127.0.0.1", "--port", str(port), "--save", ""], os.environ)
-        until(lambda: socket.create_connection(("127.0.0.1", port)).close() or True)
+        self._start_redis(["redis-server", "--bind", "127.0.0.1", "--port", str(port), "--save", "", *flags], port)
         return {"BACKEND": "django.core.cache.backends.redis.RedisCache", "LOCATION": f"redis://127.0.0.1:{port}"}
+
+    def _start_redis(self, command, port):
+        def responds():
+            with socket.create_connection(("127.0.0.1", port)) as connection:
+                connection.sendall(b"PING\r\n")
+                return connection.recv(5) == b"+PONG"
+
+        self.redis = self._start(command, os.environ)
+        self.redis.port = port
+        until(responds)
 
     def run_shell(self, caches, command):
         """Run a command "python manage.py …" with that setting CACHES."""

@@ -2,6 +2,7 @@
 
 import io
 import json
+import os
 import time
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
@@ -244,6 +245,7 @@ class UserForm(forms.Form):
 urlpatterns = [
     path("do/<name>", do),
     path("page/<name>", cache_page(300)(lambda request, name: HttpResponse(name))),
+    path("large/<name>", cache_page(300)(lambda request, name: HttpResponse(os.urandom(100_000).hex()))),
     path("throttled", Throttled.as_view()),
     path("rate-limited", rate_limited),
     path("accounts/", include("allauth.urls")),
