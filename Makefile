@@ -320,7 +320,7 @@ availability: jar bin/applications/go bin/applications/java bin/applications/rea
 .PHONY: caches
 caches: build jar bin/applications/caches ## check that the clients' caches return no invalidated value, through races and faults (RUN=express/History SEED=1)
 	$(call need,ip nft node clients/node/node_modules bin/python/installed)
-	$(E2E) -timeout 60m -run 'TestCaches/$(value RUN)' -v ./applications -caches.seed $(SEED) $(ARGS)
+	$(E2E) -timeout 3h -run 'TestCaches/$(value RUN)' -v ./applications -caches.seed $(SEED) $(ARGS)
 
 .PHONY: traces
 traces: jar bin/applications/go bin/applications/java bin/applications/reactive ## follow a trace from each framework's save to the store, with OpenTelemetry (RUN=flask: only those)
@@ -352,11 +352,11 @@ bin/klatch-older: build bin/older
 
 # The older applications run on this tree's frameworks, so that only klatch changes.
 .PHONY: upgrade
-upgrade: bin/klatch-older jar bin/applications/java ## upgrade the nodes and then the three clients under load, and roll back (FROM=COMMIT)
-	$(call need,haproxy node clients/node/node_modules bin/python/installed)
+upgrade: bin/klatch-older jar bin/applications/java bin/applications/caches ## upgrade the nodes and then the three clients under load, and roll back (FROM=COMMIT RUN=Caches/django)
+	$(call need,haproxy ip node clients/node/node_modules bin/python/installed)
 	mkdir bin/older/bin && ln -s $(CURDIR)/bin/java bin/older/bin/ && ln -s $(CURDIR)/clients/node/node_modules bin/older/clients/node/
 	$(MAKE) -C bin/older jar bin/applications/java
-	$(E2E) -timeout 30m -run '^TestUpgrade$$' -v ./applications $(ARGS)
+	$(E2E) -timeout 40m -run '^TestUpgrade$(value RUN)' -v ./applications $(ARGS)
 
 # The driver limits its own parallelism, and bounds each of its waits.
 .PHONY: faults

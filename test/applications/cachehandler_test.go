@@ -104,7 +104,7 @@ func (s *cacheSite) beginAs(t *testing.T, index int, route string, session []*ht
 		name:     fmt.Sprintf("%s %s (%s, %s)", path.Base(route), id, server.Name, time.Now().Format("05.000")),
 		required: s.shop.required(), failedLoads: s.shop.count("failed loads"), seen: map[string]cachedValue{},
 	}
-	b := (&site{url: "http://" + server.Address}).browser(t, session...)
+	b := server.browser(t, session)
 	go func() {
 		defer close(ended)
 		p := b.try("GET " + route + "?id=" + id)

@@ -6,6 +6,7 @@ import (
 	"flag"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"testing"
 	"time"
 
@@ -22,7 +23,7 @@ const (
 	// Only some clients change rows, so that the others keep reading while invalidations wait for a fault to end.
 	historyReaders, historyWriters = 7, 3
 
-	// A node stops trusting its memory three seconds into a partition, and a check covers its request for as long.
+	// A check covers its request for up to three seconds. A node's lease on its role is shorter.
 	longerThanTrust = 3500 * time.Millisecond
 	// minHitPercent fails a cache that keeps the promise by keeping nothing.
 	minHitPercent = 40
@@ -34,29 +35,49 @@ type cacheFault struct {
 	run  func(t *testing.T, s *cacheSite, random *rand.Rand, endure func())
 }
 
-// processFaults each hit one node or one server.
-var processFaults = []cacheFault{
-	{"a node is killed", func(t *testing.T, s *cacheSite, random *rand.Rand, endure func()) {
-		victim := pick(random, s.started...)
+// nodeFaults returns the faults that hit one node. For each of them, role says which node that is.
+func nodeFaults(role func() string) (faults []cacheFault) {
+	add := func(what string, cause func(*testing.T, *cacheSite, *rand.Rand, *member) (end func())) {
+		role := role()
+		run := func(t *testing.T, s *cacheSite, random *rand.Rand, endure func()) {
+			end := cause(t, s, random, pick(random, s.waitForBackup(t)[role]...))
+			endure()
+			end()
+		}
+		faults = append(faults, cacheFault{role + " " + what, run})
+	}
+	add("is killed", func(t *testing.T, s *cacheSite, _ *rand.Rand, victim *member) func() {
 		victim.Kill()
-		endure()
-		victim.Restart()
-		s.waitReady(t, victim)
-	}},
-	{"a node is paused", func(_ *testing.T, s *cacheSite, random *rand.Rand, endure func()) {
-		victim := pick(random, s.started...)
+		return func() { s.restart(t, victim) }
+	})
+	add("is paused", func(_ *testing.T, _ *cacheSite, _ *rand.Rand, victim *member) func() {
 		victim.Pause()
-		defer victim.Resume()
-		endure()
-	}},
-	{"a node is partitioned", func(t *testing.T, s *cacheSite, random *rand.Rand, endure func()) {
-		defer s.partition(t, pick(random, s.started...))()
-		endure()
-	}},
-	{"a node loses the store", func(_ *testing.T, s *cacheSite, random *rand.Rand, endure func()) {
-		defer disconnectStore(pick(random, s.started...))()
-		endure()
-	}},
+		return victim.Resume
+	})
+	add("is in a minority partition", func(t *testing.T, s *cacheSite, random *rand.Rand, victim *member) func() {
+		side := []*member{victim}
+		for len(side) < len(s.started)/2 {
+			if m := pick(random, s.started...); !slices.Contains(side, m) {
+				side = append(side, m)
+			}
+		}
+		return s.partition(t, side...)
+	})
+	add("loses the store", func(_ *testing.T, _ *cacheSite, _ *rand.Rand, victim *member) func() {
+		return disconnectStore(victim)
+	})
+	add("loses its peers and the store", func(t *testing.T, s *cacheSite, _ *rand.Rand, victim *member) func() {
+		heal, reconnect := s.partition(t, victim), disconnectStore(victim)
+		return func() {
+			heal()
+			reconnect()
+		}
+	})
+	return faults
+}
+
+// siteFaults are the other faults that written values survive.
+var siteFaults = []cacheFault{
 	{"a server is killed", func(t *testing.T, s *cacheSite, random *rand.Rand, _ func()) {
 		s.crashServer(t, random.IntN(len(s.servers)))
 	}},
@@ -66,28 +87,52 @@ var processFaults = []cacheFault{
 		defer victim.Resume()
 		endure()
 	}},
-}
-
-var cacheFaults = append([]cacheFault{
 	{"all nodes lose the store", func(_ *testing.T, s *cacheSite, _ *rand.Rand, endure func()) {
 		defer disconnectStore(s.started...)()
 		endure()
 		endure() // they take some seconds to agree on the outage
 	}},
-	{"a backup is restored", func(t *testing.T, s *cacheSite, _ *rand.Rand, endure func()) {
-		restore := s.backUp(t)
+	{"a node joins and leaves", func(t *testing.T, s *cacheSite, _ *rand.Rand, endure func()) {
+		s.withJoiner(t, func(joiner *member) {
+			s.waitReady(t, joiner)
+			endure()
+			joiner.Stop()
+		})
+	}},
+	{"a joiner is killed", func(t *testing.T, s *cacheSite, random *rand.Rand, endure func()) {
+		s.withJoiner(t, func(joiner *member) {
+			s.waitReady(t, joiner)
+			time.Sleep(time.Duration(random.IntN(300)) * time.Millisecond)
+			joiner.Kill()
+			endure()
+		})
+	}},
+}
+
+// rollbacks take the store back in time.
+var rollbacks = []cacheFault{
+	rollback("a backup is restored", (*cacheSite).backUp),
+	rollback("a copy of the store is put back", (*cacheSite).copyStore),
+	rollback("all nodes crash, and start on a copy of the store", (*cacheSite).copyStoreUnnoticed),
+}
+
+func rollback(name string, save func(*cacheSite, *testing.T) (restore func())) cacheFault {
+	return cacheFault{name, func(t *testing.T, s *cacheSite, _ *rand.Rand, endure func()) {
+		restore := save(s, t)
 		endure()
 		restore()
-	}},
-	{"a copy of the store is put back", func(t *testing.T, s *cacheSite, _ *rand.Rand, endure func()) {
-		putBack := s.copyStore(t)
-		endure()
-		putBack()
-	}},
-	{"purges are compacted", func(t *testing.T, s *cacheSite, random *rand.Rand, _ func()) {
-		s.compact(t, random.IntN(len(s.servers)))
-	}},
-}, processFaults...)
+	}}
+}
+
+// withJoiner starts another node, which gets its share of the scattered calls at once. f must end that node.
+func (s *cacheSite) withJoiner(t *testing.T, f func(joiner *member)) {
+	others := s.started
+	joiner := s.launch(t)
+	s.scatter(t)
+	f(joiner)
+	s.started = others
+	s.scatter(t)
+}
 
 // endureFault waits for as long as a fault lasts.
 func endureFault(random *rand.Rand) {
@@ -97,51 +142,75 @@ func endureFault(random *rand.Rand) {
 // testCacheHistory sends random requests while each fault happens once. After each, the caches must work again. The
 // seed decides the requests of each client, and the order, victims and lengths of the faults, but not the timing.
 func testCacheHistory(t *testing.T, s *cacheSite, seed uint64) {
-	s.network.intercept(t, s.scatter)
-	var randoms []*rand.Rand
-	var sessions [][]*http.Cookie
-	for client := range historyReaders + historyWriters {
-		randoms = append(randoms, rand.New(rand.NewPCG(seed, uint64(client+1))))
-		visitor := (&site{url: "http://" + s.servers[0].Load().Address}).browser(t)
-		created := visitor.want(http.StatusCreated, "POST /app")
-		sessions = append(sessions, (&http.Response{Header: created.header}).Cookies())
-	}
-	clients := loadgen.Workload{Clients: len(randoms), Pause: 20 * time.Millisecond, Do: func(client, _ int) {
-		s.randomRequest(t, randoms[client], sessions[client], client < historyWriters)
-	}}
+	s.scatter(t)
 	random := rand.New(rand.NewPCG(seed, 0))
-	endure := func() { endureFault(random) }
-	clients.While(t.Context(), func() {
-		for _, i := range random.Perm(len(cacheFaults)) {
-			fault, began := cacheFaults[i], time.Now()
-			reads, hits := s.shop.count("reads"), s.shop.count("hits")
-			s.shop.logf(allRows, "fault: %s", fault.name)
-			fault.run(t, s, random, endure)
-			s.shop.logf(allRows, "the fault has ended")
-			s.waitUntilCaching(t)
-			time.Sleep(2 * time.Second) // gives the next fault some entries and leases to meet
-			t.Logf("%-32s %4.1f s, %5d reads, %5d hits", fault.name, time.Since(began).Seconds(),
-				s.shop.count("reads")-reads, s.shop.count("hits")-hits)
-			if t.Failed() {
-				return
-			}
+	flood := cacheFault{"many keys are invalidated", func(t *testing.T, s *cacheSite, random *rand.Rand, _ func()) {
+		s.flood(t, random.IntN(len(s.servers)))
+	}}
+	anyRole := func() string { return pick(random, leader, backup, plainMember) }
+	faults := slices.Concat(nodeFaults(anyRole), siteFaults, rollbacks, []cacheFault{flood})
+	s.underRequests(t, seed, s.newSessions(t), func() {
+		for _, i := range random.Perm(len(faults)) {
+			s.phase(t, faults[i].name, func() {
+				faults[i].run(t, s, random, func() { endureFault(random) })
+				s.shop.logf(allRows, "the fault has ended")
+				s.settle(t)
+				time.Sleep(2 * time.Second) // gives the next fault some entries and leases to meet
+			})
 		}
 	})
-	t.Logf("in all: %v", s.shop.counts)
 	if got := 100 * s.shop.count("hits") / s.shop.count("reads"); got < minHitPercent {
 		t.Errorf("%d %% of the reads have hit, want at least %d %%", got, minHitPercent)
 	}
 }
 
-// scatter sends half of the calls to a random node, and delays some responses, so that they overtake each other.
-func (s *cacheSite) scatter(w http.ResponseWriter, r *http.Request, node http.Handler) {
-	if rand.N(2) == 0 {
-		node = forwardTo(s.started[rand.N(len(s.started))].Node)
+// newSessions returns the cookies of a new session for each client of underRequests.
+func (s *cacheSite) newSessions(t *testing.T) (sessions [][]*http.Cookie) {
+	for range historyReaders + historyWriters {
+		created := s.servers[0].Load().browser(t, nil).want(http.StatusCreated, "POST /app")
+		sessions = append(sessions, (&http.Response{Header: created.header}).Cookies())
 	}
-	node.ServeHTTP(w, r)
-	if rand.N(10) == 0 {
-		time.Sleep(rand.N(100 * time.Millisecond))
+	return sessions
+}
+
+// underRequests sends random loads and invalidations while events runs.
+func (s *cacheSite) underRequests(t *testing.T, seed uint64, sessions [][]*http.Cookie, events func()) {
+	var randoms []*rand.Rand
+	for client := range sessions {
+		randoms = append(randoms, rand.New(rand.NewPCG(seed, uint64(client+1))))
 	}
+	loadgen.Workload{Clients: len(randoms), Pause: 20 * time.Millisecond, Do: func(client, _ int) {
+		s.randomRequest(t, randoms[client], sessions[client], client < historyWriters)
+	}}.While(t.Context(), events)
+	t.Logf("in all: %v", s.shop.counts)
+}
+
+// phase runs f, and logs what underRequests has done meanwhile. It ends a test that has failed.
+func (s *cacheSite) phase(t *testing.T, name string, f func()) {
+	began := time.Now()
+	reads, hits, invalidations := s.shop.count("reads"), s.shop.count("hits"), s.shop.count("invalidations")
+	s.shop.logf(allRows, "next: %s", name)
+	f()
+	t.Logf("%-50s %4.1f s, %5d reads, %5d hits, %4d invalidations", name, time.Since(began).Seconds(),
+		s.shop.count("reads")-reads, s.shop.count("hits")-hits, s.shop.count("invalidations")-invalidations)
+	if t.Failed() {
+		t.FailNow()
+	}
+}
+
+// scatter sends half of the calls to any of the present nodes, and delays some responses, so that they overtake each
+// other.
+func (s *cacheSite) scatter(t *testing.T) {
+	nodes := slices.Clone(s.started)
+	s.network.intercept(t, func(w http.ResponseWriter, r *http.Request, node http.Handler) {
+		if rand.N(2) == 0 {
+			node = forwardTo(nodes[rand.N(len(nodes))].Node)
+		}
+		node.ServeHTTP(w, r)
+		if rand.N(10) == 0 {
+			time.Sleep(rand.N(100 * time.Millisecond))
+		}
+	})
 }
 
 // randomRequest makes a few reads around one row. If writes is set, it may change that row between them. Half of

@@ -18,6 +18,7 @@ import (
 //	began=1      when its request began, if not at its start; accesses with the same time are in the same request
 //	missed=2     when its request missed the key
 //	job          it runs outside a request
+//	fault        it overlaps a fault
 func parseAccesses(t *testing.T, text string) (accesses []*access) {
 	for line := range strings.SplitSeq(text, ",") {
 		a := &access{outcome: yes}
@@ -33,6 +34,8 @@ func parseAccesses(t *testing.T, text string) (accesses []*access) {
 				a.outcome = accessOutcome(name)
 			case "job":
 				a.inJob = true
+			case "fault":
+				a.inFault = true
 			case "began":
 				a.began = time.Duration(number)
 			case "missed":
@@ -52,14 +55,14 @@ func parseAccesses(t *testing.T, text string) (accesses []*access) {
 	return accesses
 }
 
-// TestSmokeRegisterChecker has checkRegister judge good and bad histories, both as calm ones and as ones with faults.
+// TestSmokeRegisterChecker has checkRegister judge good and bad histories, both as exact and as lossy ones.
 func TestSmokeRegisterChecker(t *testing.T) {
 	const (
 		old, vanished, invented, empty = "old value", "vanished", "nobody has stored", "empty key"
 		twoAdds, twoDeletes, sameSum   = "another add", "another delete", "another increment"
 		failure                        = "has failed"
 	)
-	for _, c := range []struct{ history, wantCalm, wantFaulty string }{
+	for _, c := range []struct{ history, wantExact, wantLossy string }{
 		{"1-2 set 1, 3-4 set 2, 5-6 peek 2", "", ""},
 		{"1-2 set 1, 3-4 set 2, 5-6 peek 1", old, old},
 		{"1-2 set 1, 3-4 delete, 5-6 peek 1", old, old},
@@ -126,14 +129,30 @@ func TestSmokeRegisterChecker(t *testing.T) {
 		{"1-2 set 1, 3-4 incr failed, 5-6 incr 1+2", failure, ""},
 		{"1-2 set 1, 3-4 incr failed, 5-6 incr 1+3", failure, invented},
 		{"1-2 set 1, 3-6 incr no, 4-5 peek 1+1", invented, ""},
+
+		// A fault excuses a miss and a failure, but no wrong result of a write.
+		{"1-2 set 1, 3-4 peek no fault, 5-6 peek 1", "", ""},
+		{"1-2 set 1, 3-4 peek no fault, 5-6 peek no", vanished, ""},
+		{"1-2 set 1, 3-4 set 2, 5-6 peek 1 fault", old, old},
+		{"1-2 add 1, 3-4 add 2 fault", vanished, ""},
+		{"1-2 add 1, 3-4 add 2 failed fault, 5-6 add 3", vanished, ""},
+		{"1-3 add 1 fault, 2-4 add 2 fault", twoAdds, ""},
+		{"1-2 set 1, 3-4 incr no fault", vanished, ""},
+		{"1-2 set 1, 3-4 incr 1+2 fault", invented, invented},
+		{"1-2 set 1, 3-4 incr 1+1 fault, 5-6 incr 1+1", sameSum, sameSum},
+		{"1-2 set 1, 3-4 incr failed fault, 5-6 incr 1+2", "", ""},
+
+		// The client retries a failed set as an invalidation.
+		{"1-2 set 1 failed fault, 3-4 set 2, 5-6 peek no", "", ""},
+		{"3-4 set 1 began=1 missed=2 fault, 5-6 set 2, 7-8 peek no", "", ""},
 	} {
-		for faulty, want := range map[bool]string{false: c.wantCalm, true: c.wantFaulty} {
+		for lossy, want := range map[bool]string{false: c.wantExact, true: c.wantLossy} {
 			got := ""
-			if breaches := checkRegister(parseAccesses(t, c.history), faulty); len(breaches) > 0 {
+			if breaches := checkRegister(parseAccesses(t, c.history), lossy); len(breaches) > 0 {
 				got = breaches[0].text
 			}
 			if !strings.Contains(got, want) || (want == "" && got != "") {
-				t.Errorf("%s (faulty: %t): got %q, want %q", c.history, faulty, got, want)
+				t.Errorf("%s (lossy: %t): got %q, want %q", c.history, lossy, got, want)
 			}
 		}
 	}

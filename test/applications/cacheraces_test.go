@@ -34,11 +34,10 @@ var quickCacheRaces = []cacheRace{
 // little themselves, because every read checks its value. Server 0 reads, and server 1 changes the rows.
 var cacheRaces = append([]cacheRace{
 	{"PartitionedNode", testPartitionedNode},
-	{"OwnerIsBehind", testOwnerIsBehind},
 	{"CheckIsBehind", testCheckIsBehind},
-	{"UnstoredInvalidation", testUnstoredInvalidation},
+	{"StoreOutage", testHitsInStoreOutage},
 	{"OlderStore", testOlderStore},
-	{"Compaction", testCompaction},
+	{"Flood", testFlood},
 }, quickCacheRaces...)
 
 // inBackground runs f on another goroutine. The test must call wait before it ends.
@@ -120,70 +119,51 @@ func (s *cacheSite) route(t *testing.T, usual, special *member, operations ...st
 	})
 }
 
-// shareNewRow has server 1 load the product of a new row. It returns the row, and the node that holds the value.
-func (s *cacheSite) shareNewRow(t *testing.T) (row int, owner *member) {
-	before := map[*member]float64{}
-	entries := func(m *member) float64 { return s.metric(t, m, "klatch_application_cache_entries") }
-	for _, m := range s.started {
-		before[m] = entries(m)
-	}
+// shareNewRow has server 1 load the product of a new row, and waits until the leader has the value.
+func (s *cacheSite) shareNewRow(t *testing.T) (row int) {
+	holder := s.withRole(t, leader)
+	entries := func() float64 { return s.metric(t, holder, "klatch_application_cache_entries") }
+	before := entries()
 	row = s.newRow()
 	s.read(t, 1, product(row))
-	index := -1
-	testkit.WaitFor(t, testcluster.Timeout, "a node with the value", func() bool {
-		index = slices.IndexFunc(s.started, func(m *member) bool { return entries(m) > before[m] })
-		return index >= 0
-	})
-	return row, s.started[index]
+	testkit.WaitFor(t, testcluster.Timeout, "the value at the leader", func() bool { return entries() > before })
+	return row
 }
 
 // A node misses an invalidation, and serves the first check after that invalidation has returned.
 func testPartitionedNode(t *testing.T, s *cacheSite) {
-	writer, partitioned, row := s.started[0], s.started[1], s.newRow()
-	s.route(t, writer, partitioned, "check")
-	s.read(t, 0, product(row))
-	s.partition(t, partitioned)
-	check(t, s.change(t, 1, row, byKey))
-	s.read(t, 0, product(row))
+	for _, role := range []string{plainMember, backup, leader} {
+		partitioned, row := s.withRole(t, role), s.newRow()
+		writer := s.started[(slices.Index(s.started, partitioned)+1)%len(s.started)]
+		s.route(t, writer, partitioned, "check")
+		s.read(t, 0, product(row))
+		heal, reconnect := s.partition(t, partitioned), disconnectStore(partitioned)
+		check(t, s.change(t, 1, row, byKey))
+		s.read(t, 0, product(row))
+		heal()
+		reconnect()
+		s.settle(t)
+	}
 }
 
-// beginPurge partitions a node, and starts an invalidation that this node misses. It returns once the writer has stored
-// the purge. The invalidation returns only three seconds later, when the partitioned node no longer trusts its memory.
-// wait waits for that.
-func (s *cacheSite) beginPurge(t *testing.T, writer, behind *member, invalidate func() error) (wait func()) {
-	issued := func() float64 { return s.metric(t, writer, "klatch_purges_total", `"issued"`) }
-	before := issued()
+// beginPurge partitions a node, and starts an invalidation that this node misses. It returns once the other nodes have
+// had the time to receive it. The invalidation returns only when the partitioned node's lease has ended. wait waits for
+// that.
+func (s *cacheSite) beginPurge(t *testing.T, behind *member, invalidate func() error) (wait func()) {
 	s.partition(t, behind)
 	wait = inBackground(t, func() {
 		if err := invalidate(); err != nil {
 			t.Errorf("an invalidation has failed: %v", err)
 		}
 	})
-	testkit.WaitFor(t, testcluster.Timeout, "a stored purge", func() bool { return issued() > before })
+	time.Sleep(timeToJoin)
 	return wait
-}
-
-// A check at one node reports an invalidation that the key's owner has not received. If the server then keeps the
-// owner's old value, no later check makes it drop that value. The owner must also accept the new one in its place.
-func testOwnerIsBehind(t *testing.T, s *cacheSite) {
-	row, owner := s.shareNewRow(t)
-	writer := s.started[(slices.Index(s.started, owner)+1)%len(s.started)]
-	unchanged := product(s.newRow())
-	s.read(t, 0, unchanged)
-	s.route(t, writer, owner, "get", "fill")
-	wait := s.beginPurge(t, writer, owner, func() error { return s.change(t, 1, row, byKey) })
-	s.read(t, 0, unchanged) // a hit makes a check of its own; that of a miss would travel to the owner
-	s.read(t, 0, product(row))
-	wait()
-	if s.readEverywhere(t, product(row)) > 0 {
-		t.Error("VIOLATION: the new value was loaded again, want the owner to have kept it")
-	}
 }
 
 // A request's check reports that a page and its translation are invalidated. The server's next check goes to a node
 // that has not received that purge. If its epoch counted, the request would translate the old page, and cache that.
 func testCheckIsBehind(t *testing.T, s *cacheSite) {
-	writer, behind := s.started[0], s.started[1]
+	writer, behind := s.withRole(t, leader), s.withRole(t, plainMember)
 	row, unchanged := s.newRow(), product(s.newRow())
 	s.read(t, 0, productPage(row))
 	s.read(t, 0, unchanged)
@@ -194,7 +174,7 @@ func testCheckIsBehind(t *testing.T, s *cacheSite) {
 	s.route(t, behind, nil)
 	s.read(t, 0, productPage(row)) // the server and the node are up to date so far
 	s.route(t, writer, nil)
-	wait := s.beginPurge(t, writer, behind, func() error {
+	wait := s.beginPurge(t, behind, func() error {
 		return changer.invalidate(cacheRow{pages, row}, version, byKey)
 	})
 
@@ -229,7 +209,7 @@ func testBuiltFromOldValue(t *testing.T, s *cacheSite) {
 }
 
 // A load reads a row, which then changes. A request that begins after the invalidation must not get that load's result,
-// in the same process or through the owner. The same holds if the servers cannot check.
+// in the same process or through the leader. The same holds if the servers cannot check.
 func testJoinsOldLoad(t *testing.T, s *cacheSite) {
 	story := func(how invalidation, joiner int) {
 		row := s.newRow()
@@ -283,22 +263,17 @@ func testFailedLoad(t *testing.T, s *cacheSite) {
 	})
 }
 
-// While the store is down, the nodes serve checks from memory, and an invalidation fails. It has no epoch, but the
-// servers must drop the old value all the same.
-func testUnstoredInvalidation(t *testing.T, s *cacheSite) {
-	s.route(t, s.started[0], nil) // its peers learn of the failure a moment later
+// While the store is down, the servers keep their values, and an invalidation reaches both.
+func testHitsInStoreOutage(t *testing.T, s *cacheSite) {
 	row, unchanged := s.newRow(), product(s.newRow())
 	s.readEverywhere(t, product(row), unchanged)
 	reconnect := disconnectStore(s.started...)
 	s.waitForMetric(t, 1, "klatch_problem", `problem="store-down"`)
-	testkit.WaitFor(t, testcluster.Timeout, "hits in the outage", func() bool { return s.read(t, 0, unchanged) == 0 })
-	if s.read(t, 0, product(row)) > 0 {
-		t.Fatal("the server has lost the value before its invalidation, want a hit")
+	time.Sleep(longerThanTrust)
+	if s.readEverywhere(t, product(row), unchanged) > 0 {
+		t.Fatal("VIOLATION: a server has lost a value in the outage, want hits")
 	}
-	if s.change(t, 1, row, byKey) == nil {
-		t.Fatal("an invalidation has succeeded without the store, want an error")
-	}
-	s.shop.require(cacheRow{products, row}, s.shop.version(row))
+	check(t, s.change(t, 1, row, byKey))
 	s.readEverywhere(t, product(row))
 	reconnect()
 	s.waitUntilCaching(t)
@@ -322,7 +297,7 @@ func testLateResponses(t *testing.T, s *cacheSite) {
 	}
 	for _, how := range []invalidation{byKey, byTag, byCache} {
 		// The old value arrives after the check that has reported its invalidation.
-		row, _ := s.shareNewRow(t)
+		row := s.shareNewRow(t)
 		finish := delayed("get", row)
 		check(t, s.change(t, 1, row, how))
 		s.read(t, 0, product(s.newRow()))
@@ -339,7 +314,7 @@ func testLateResponses(t *testing.T, s *cacheSite) {
 // The store goes back in time while server 0 is idle. It loses the invalidation of one row. The invalidation of another
 // may get an epoch that the server has seen before, and by its next check the store has passed that epoch again.
 func testOlderStore(t *testing.T, s *cacheSite) {
-	for _, save := range []func(*testing.T) func(){s.copyStore, s.backUp} {
+	for _, save := range []func(*testing.T) func(){s.copyStoreUnnoticed, s.copyStore, s.backUp} {
 		restore := save(t)
 		advance := func(epochs int) {
 			for range epochs {
@@ -356,13 +331,13 @@ func testOlderStore(t *testing.T, s *cacheSite) {
 		testcluster.Eventually(t, func() error { return s.change(t, 1, reused, byKey) })
 		advance(20)
 		s.read(t, 0, product(lost), product(reused))
-		s.waitUntilCaching(t)
+		s.settle(t)
 	}
 }
 
-// A compaction forgets which keys have been invalidated. That must neither revive an old value, nor cost a load: not
-// for the entries of a server that was idle meanwhile, and not for a load that was in flight.
-func testCompaction(t *testing.T, s *cacheSite) {
+// More keys are invalidated than a check can list, and then more than the nodes remember. That must neither revive an
+// old value, nor cost a load: not for the entries of a server that was idle meanwhile, and not for a load in flight.
+func testFlood(t *testing.T, s *cacheSite) {
 	var unchanged []entry
 	for range 20 {
 		unchanged = append(unchanged, product(s.newRow()))
@@ -372,20 +347,24 @@ func testCompaction(t *testing.T, s *cacheSite) {
 	finishSlow, finishOvertaken := s.beginLoad(t, 1, product(slow)), s.beginLoad(t, 1, product(overtaken))
 	check(t, s.change(t, 1, changed, byKey))
 	check(t, s.change(t, 1, overtaken, byTag))
-	s.compact(t, 1)
-	s.read(t, 1, product(s.newRow())) // the fills now carry an epoch that makes their owners learn of the compaction
+	s.flood(t, 1)
 	finishSlow()
 	finishOvertaken()
 
 	s.readEverywhere(t, product(changed), product(overtaken))
 	if s.read(t, 0, product(slow)) > 0 {
-		t.Error("VIOLATION: a load that spans a compaction ran again, want its value to be shared")
+		t.Error("VIOLATION: a load that spans a flood ran again, want its value to be shared")
 	}
 
+	forgotten := s.newRow()
+	finishForgotten := s.beginLoad(t, 1, product(forgotten))
+	check(t, s.change(t, 1, forgotten, byKey))
 	for range 5 {
-		s.compact(t, 1)
+		s.flood(t, 1)
 	}
+	finishForgotten()
+	s.readEverywhere(t, product(forgotten))
 	if loaded := s.readEverywhere(t, unchanged...); loaded > 0 {
-		t.Errorf("VIOLATION: %d loads of unchanged rows after compactions, want none", loaded)
+		t.Errorf("VIOLATION: %d loads of unchanged rows after floods, want none", loaded)
 	}
 }

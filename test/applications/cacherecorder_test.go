@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,6 +20,8 @@ import (
 type recording struct {
 	began  time.Time
 	values atomic.Int64 // how many have been made
+	// recovered is when the site has last recovered from a fault, as a time.Duration, or the maximum during a fault.
+	recovered atomic.Int64
 
 	mu       sync.Mutex
 	accesses map[string][]*access // by entry
@@ -30,7 +33,15 @@ func newRecording() *recording {
 
 func (r *recording) now() time.Duration { return time.Since(r.began) }
 
+// duringFault marks the accesses that overlap f, which causes a fault and waits for the recovery.
+func (r *recording) duringFault(f func()) {
+	r.recovered.Store(math.MaxInt64)
+	f()
+	r.recovered.Store(int64(r.now()))
+}
+
 func (r *recording) add(e entry, a access) {
+	a.inFault = int64(a.began) < r.recovered.Load()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.accesses[e.String()] = append(r.accesses[e.String()], &a)
@@ -66,7 +77,7 @@ func (v cachedValue) number() int64 {
 }
 
 // check reports the first broken promise of some keys, and returns how often each kind of access had each outcome.
-func (r *recording) check(t *testing.T, faulty bool) (counts map[string]int) {
+func (r *recording) check(t *testing.T, lossy bool) (counts map[string]int) {
 	const maxShown = 3
 	counts = map[string]int{}
 	broken := 0
@@ -75,7 +86,7 @@ func (r *recording) check(t *testing.T, faulty bool) (counts map[string]int) {
 		for _, a := range accesses {
 			counts[a.kind+" "+string(a.outcome)]++
 		}
-		breaches := checkRegister(accesses, faulty)
+		breaches := checkRegister(accesses, lossy)
 		if len(breaches) > 0 && broken < maxShown {
 			first := breaches[0]
 			t.Errorf("VIOLATION: %s of %s %s (%d in all; in seconds after %s)\n%s", first.access.kind, key, first.text,

@@ -51,6 +51,10 @@ type access struct {
 	began      time.Duration // when its request or job began
 	start, end time.Duration
 
+	// inFault means that its request overlaps a fault, or the recovery from one. A write may then fail, and a read may
+	// miss, because the clients give up a get after a second. All other results must be exact.
+	inFault bool
+
 	afterMiss bool          // it is a set whose request has missed the key
 	missed    time.Duration // when that miss ended, if a later delete must drop the set; otherwise 0
 }
@@ -60,6 +64,9 @@ func (a *access) String() string {
 		a.start.Seconds(), a.end.Seconds(), a.kind, a.value, a.outcome, a.request, a.began.Seconds())
 	if a.afterMiss {
 		text += ", after a miss"
+	}
+	if a.inFault {
+		text += ", in a fault"
 	}
 	if a.failure != "" {
 		text += ": " + a.failure
@@ -106,9 +113,9 @@ type breach struct {
 
 // register is the history of one key.
 type register struct {
-	// faulty means that the key may lose its value at any time, and that writes may fail. A write whose owner has
-	// crashed runs again at the next one, so its first attempt may have had an effect that its outcome does not show.
-	faulty   bool
+	// lossy means that the key may lose its value at any time, and that writes may fail. The nodes may also lose the
+	// result of a write, which then runs again. So its first attempt may have had an effect that its outcome hides.
+	lossy    bool
 	accesses []*access // by their ends
 
 	writers   map[int64]*access
@@ -117,9 +124,9 @@ type register struct {
 }
 
 // checkRegister returns the broken promises in the history of a key, which is empty at first.
-func checkRegister(accesses []*access, faulty bool) (breaches []breach) {
+func checkRegister(accesses []*access, lossy bool) (breaches []breach) {
 	r := &register{
-		faulty:   faulty,
+		lossy:    lossy,
 		accesses: slices.Clone(accesses),
 		writers:  map[int64]*access{}, firstSeen: map[int64]time.Duration{}, lastSeen: map[int64]time.Duration{},
 	}
@@ -127,7 +134,7 @@ func checkRegister(accesses []*access, faulty bool) (breaches []breach) {
 	r.index()
 	r.explainGaps()
 	rules := []func(*access) (string, *access){r.checkValue, r.checkPresence, r.checkOneDelete}
-	if !faulty {
+	if !lossy {
 		rules = append(rules, r.checkSuccess, r.checkAbsence, r.checkOneAdd)
 	}
 	for _, a := range r.accesses {
@@ -164,7 +171,7 @@ func (r *register) explainGaps() {
 		}
 		for sum := known + 1; sum <= a.seen() && r.writers[sum-1] != nil; sum++ {
 			i := slices.IndexFunc(unused, func(incr *access) bool {
-				ranAgain := r.faulty && incr.outcome != failed && incr.value/valueStep != sum/valueStep
+				ranAgain := r.lossy && incr.outcome != failed && incr.value/valueStep != sum/valueStep
 				return ranAgain && incr.start < a.end && incr.end > r.writers[known].start
 			})
 			if i < 0 {
@@ -182,12 +189,13 @@ func (r *register) explainGaps() {
 
 // mayWrite reports whether a may have given the key a value.
 func (r *register) mayWrite(a *access) bool {
-	return slices.Contains([]string{opLoad, opSet, opAdd, opIncr}, a.kind) && (a.outcome != no || r.faulty)
+	return slices.Contains([]string{opLoad, opSet, opAdd, opIncr}, a.kind) && (a.outcome != no || r.lossy)
 }
 
 // isCertain reports whether a has had its effect by its end. A set after a miss does not report its failure.
 func (r *register) isCertain(a *access) bool {
-	return a.outcome != failed && !(r.faulty && a.afterMiss)
+	mayFailSilently := a.afterMiss && (r.lossy || a.inFault)
+	return a.outcome != failed && !mayFailSilently
 }
 
 // replaces reports whether a has certainly replaced or removed the key's value.
@@ -306,7 +314,7 @@ func (r *register) checkOneAdd(a *access) (string, *access) {
 }
 
 func (r *register) checkSuccess(a *access) (string, *access) {
-	if a.outcome == failed {
+	if a.outcome == failed && !a.inFault {
 		return "has failed", nil
 	}
 	return "", nil
@@ -322,15 +330,18 @@ func (r *register) mayBeDropped(a *access) bool {
 // removalDuring returns an access, other than a, that may have emptied the key between two times.
 func (r *register) removalDuring(a *access, from, to time.Duration) *access {
 	return r.find(a, func(other *access) bool {
-		if other.start >= to || (other.end <= from && other.outcome != failed) {
+		if other.start >= to || (other.end <= from && r.isCertain(other)) {
 			return false
 		}
-		return other.deletes() || other.is(failed, opSet) || r.mayBeDropped(other)
+		return other.deletes() || (other.kind == opSet && !r.isCertain(other)) || r.mayBeDropped(other)
 	})
 }
 
 // checkAbsence requires a removal for each written value that is gone. A loaded value may go at any time.
 func (r *register) checkAbsence(a *access) (string, *access) {
+	if a.kind == opRead && a.inFault {
+		return "", nil
+	}
 	writer := r.writers[a.seen()]
 	foundLoad := writer != nil && writer.kind == opLoad
 	if !foundLoad && !a.is(yes, opAdd) && !a.is(no, opRead, opIncr, opTouch, opDelete) {

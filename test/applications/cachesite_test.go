@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -27,17 +28,22 @@ func TestCaches(t *testing.T) {
 	for _, application := range []Application{springMVCCaches, webFluxCaches, Express, Django, FastAPI} {
 		t.Run(application.Name, func(t *testing.T) {
 			for _, race := range storiesOf(application, cacheRaces, writeStories) {
-				t.Run(race.name, func(t *testing.T) { race.run(t, startCacheSite(t, application, false)) })
+				t.Run(race.name, func(t *testing.T) { race.run(t, startCacheSite(t, application, 3, proxied)) })
 			}
 			for seed := *cacheSeed; seed < *cacheSeed+*cacheRuns; seed++ {
-				t.Run(fmt.Sprint("History-", seed), func(t *testing.T) {
-					testCacheHistory(t, startCacheSite(t, application, true), seed)
-				})
-				if offers(application, opSet) {
-					t.Run(fmt.Sprint("Registers-", seed), func(t *testing.T) {
-						testRegisters(t, startCacheSite(t, application, true), seed)
+				for _, nodes := range []int{3, 5} {
+					t.Run(fmt.Sprintf("History-%d-nodes-%d", nodes, seed), func(t *testing.T) {
+						testCacheHistory(t, startCacheSite(t, application, nodes, firstDirect), seed)
 					})
+					if offers(application, opSet) {
+						t.Run(fmt.Sprintf("Registers-%d-nodes-%d", nodes, seed), func(t *testing.T) {
+							testRegisters(t, startCacheSite(t, application, nodes, firstDirect), seed)
+						})
+					}
 				}
+				t.Run(fmt.Sprint("GossipOff-", seed), func(t *testing.T) {
+					testGossipOff(t, startCacheSite(t, application, 3, firstDirect), seed)
+				})
 			}
 		})
 	}
@@ -51,7 +57,7 @@ func storiesOf(application Application, reads, writes []cacheRace) []cacheRace {
 	return slices.Concat(reads, writes)
 }
 
-// cacheSite is two servers of an application, three nodes and PostgreSQL.
+// cacheSite is two servers of an application, some nodes and PostgreSQL.
 type cacheSite struct {
 	*cluster
 	application Application
@@ -71,36 +77,58 @@ type cacheServer struct {
 	killed atomic.Bool // is set before the kill, which excuses the requests that fail
 }
 
-// startCacheSite starts a site. If direct is set, its first server connects to the nodes as in production, and only the
-// second goes through s.network.
-func startCacheSite(t *testing.T, application Application, direct bool) *cacheSite {
-	c := &cluster{postgres: startPostgres(t)}
-	c.start(t)
-	return startCacheSiteOn(t, c, application, direct)
+// browser returns a visitor of the server, with the cookies of a session.
+func (s *cacheServer) browser(t *testing.T, session []*http.Cookie) browser {
+	b := (&site{url: "http://" + s.Address}).browser(t)
+	b.jar.SetCookies(&url.URL{Scheme: "http", Host: s.Address}, session)
+	return b
 }
 
-// startCacheSiteOn is like startCacheSite for nodes that are running.
-func startCacheSiteOn(t *testing.T, c *cluster, application Application, direct bool) *cacheSite {
+// wiring is how the servers of a site reach its nodes.
+type wiring int
+
+const (
+	proxied     wiring = iota // both go through the site's network
+	firstDirect               // the first connects as in production, and the second goes through the network
+	ownNode                   // each knows only one node, as if on its own host
+)
+
+func startCacheSite(t *testing.T, application Application, nodes int, wires wiring) *cacheSite {
+	c := &cluster{postgres: startPostgres(t), size: nodes}
+	c.start(t)
+	c.waitForBackup(t)
+	return startCacheSiteOn(t, c, application, wires, "")
+}
+
+// startCacheSiteOn is like startCacheSite for nodes that are running. For checkout, see [Server].
+func startCacheSiteOn(t *testing.T, c *cluster, application Application, wires wiring, checkout string) *cacheSite {
 	s := &cacheSite{cluster: c, application: application, shop: newCatalog()}
 	s.usedRows.Store(historyRows)
 	var nodes testcluster.Cluster
+	var urls []string
 	for _, m := range s.started {
 		nodes = append(nodes, m.Node)
+		urls = append(urls, "http://"+m.API)
 		t.Cleanup(func() { m.Kill() }) // all before the first graceful shutdown, which would take seconds
 	}
 	s.network = startNetwork(t, nodes)
 
 	for i := range s.servers {
-		server := &Server{Name: fmt.Sprint("server", i), Address: testkit.ReserveAddress(t)}
+		server := &Server{Name: fmt.Sprint("server", i), Address: testkit.ReserveAddress(t), Checkout: checkout}
 		gate := httptest.NewUnstartedServer(http.HandlerFunc(s.serveMessage))
 		env := []string{"CACHES=" + products + "," + pages, "KLATCH_TOKEN=" + s.token, javaOptions}
-		if direct && i == 0 {
+		if wires == ownNode || (wires == firstDirect && i == 0) {
 			server.Namespace = s.bridge
-			server.Address = s.bridge.Address(netns.BridgeHost) + ":8100"
+			server.Address = fmt.Sprint(s.bridge.Address(netns.BridgeHost), ":", 8100+i)
 			gate.Listener.Close()
 			gate.Listener = s.listen(t)
-			env = append(env, "KLATCH_NODES=http://"+nodes[0].API+",http://"+nodes[1].API+",http://"+nodes[2].API)
-		} else {
+		}
+		switch {
+		case wires == ownNode:
+			env = append(env, "KLATCH_NODES="+urls[i], "KLATCH_DISCOVERY=false")
+		case server.Namespace != nil:
+			env = append(env, "KLATCH_NODES="+strings.Join(urls, ","))
+		default:
 			env = append(env, "KLATCH_NODES="+s.network.urls(), "KLATCH_CA="+s.network.ca.File)
 			env = append(env, "KLATCH_DISCOVERY=false") // the nodes' own addresses would bypass the network
 		}
@@ -148,11 +176,61 @@ func (s *cacheSite) waitUntilCaching(t *testing.T) {
 	}
 }
 
-// partition drops the packets between a node and its peers, until heal is called. The servers still reach all nodes.
-func (s *cacheSite) partition(t *testing.T, victim *member) (heal func()) {
+// The roles of the nodes, as their metrics name them.
+const (
+	leader      = "leader"
+	backup      = "backup"
+	plainMember = "member"
+)
+
+// waitForBackup waits until each running node has a role, and two nodes hold the written values. The cluster then
+// tolerates a fault. It returns the nodes by role.
+func (c *cluster) waitForBackup(t *testing.T) (nodes map[string][]*member) {
+	t.Helper()
+	testcluster.Eventually(t, func() error {
+		nodes = map[string][]*member{}
+		for _, m := range c.running() {
+			metrics, err := c.get(m, "/metrics")
+			if err != nil {
+				return err
+			}
+			roles := slices.DeleteFunc([]string{leader, backup, plainMember}, func(role string) bool {
+				return testcluster.Metric(t, metrics, "klatch_application_cache_role", `role="`+role+`"`) == 0
+			})
+			copies := testcluster.Metric(t, metrics, "klatch_application_cache_copies")
+			if len(roles) != 1 || copies != 2 {
+				return fmt.Errorf("%s has the roles %v and %v copies, want one role and 2", m.Name, roles, copies)
+			}
+			nodes[roles[0]] = append(nodes[roles[0]], m)
+		}
+		if len(nodes[leader]) != 1 || len(nodes[backup]) != 1 {
+			return fmt.Errorf("%d leaders and %d backups, want one each", len(nodes[leader]), len(nodes[backup]))
+		}
+		return nil
+	})
+	return nodes
+}
+
+// withRole returns the oldest node that has a role.
+func (c *cluster) withRole(t *testing.T, role string) *member {
+	t.Helper()
+	return c.waitForBackup(t)[role][0]
+}
+
+// settle waits until the site has recovered from a fault, and tolerates the next one.
+func (s *cacheSite) settle(t *testing.T) {
+	t.Helper()
+	s.waitForBackup(t)
+	s.waitUntilCaching(t)
+	s.waitForBackup(t) // a node that has been paused may at first report its former role
+}
+
+// partition drops the packets between some nodes and all others, until heal is called. The servers and the store still
+// reach all nodes.
+func (s *cacheSite) partition(t *testing.T, side ...*member) (heal func()) {
 	var ips []string
 	for _, m := range s.started {
-		if m != victim {
+		if !slices.Contains(side, m) {
 			ips = append(ips, m.ip)
 		}
 	}
@@ -160,9 +238,14 @@ func (s *cacheSite) partition(t *testing.T, victim *member) (heal func()) {
 		chain input { type filter hook input priority 0; ip saddr { %[1]s } drop; }
 		chain output { type filter hook output priority 0; ip daddr { %[1]s } drop; }
 	}`
-	host := victim.Namespace.(*netns.Namespace)
-	host.Command(t, fmt.Sprintf(rules, strings.Join(ips, ", ")), "nft", "-f", "-")
-	return func() { host.Command(t, "", "nft", "delete table inet faults") }
+	for _, m := range side {
+		m.Namespace.(*netns.Namespace).Command(t, fmt.Sprintf(rules, strings.Join(ips, ", ")), "nft", "-f", "-")
+	}
+	return func() {
+		for _, m := range side {
+			m.Namespace.(*netns.Namespace).Command(t, "", "nft", "delete table inet faults")
+		}
+	}
 }
 
 // disconnectStore makes the store calls of some nodes fail, until reconnect is called.
@@ -186,8 +269,7 @@ func (s *cacheSite) backUp(t *testing.T) (restore func()) {
 	}
 }
 
-// copyStore copies the files of the database. The function that it returns kills all nodes, puts the copy back, and
-// starts them. No node can notice that rollback, so they issue the lost epochs again, for other invalidations.
+// copyStore copies the files of the database. The function that it returns puts the copy back.
 func (s *cacheSite) copyStore(t *testing.T) (putBack func()) {
 	run := func(statements ...string) {
 		for _, statement := range statements {
@@ -199,11 +281,18 @@ func (s *cacheSite) copyStore(t *testing.T) (putBack func()) {
 		"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = '$db'",
 		"CREATE DATABASE older TEMPLATE $db OWNER $db STRATEGY FILE_COPY",
 		"ALTER DATABASE $db ALLOW_CONNECTIONS true")
+	return func() { run("DROP DATABASE $db WITH (FORCE)", "ALTER DATABASE older RENAME TO $db") }
+}
+
+// copyStoreUnnoticed is like copyStore, but the copy is put back between a crash of all nodes and their start. No node
+// can notice that rollback, so they may issue the lost epochs again, for other invalidations.
+func (s *cacheSite) copyStoreUnnoticed(t *testing.T) (putBack func()) {
+	replace := s.copyStore(t)
 	return func() {
 		for _, m := range s.started {
 			m.Kill()
 		}
-		run("DROP DATABASE $db WITH (FORCE)", "ALTER DATABASE older RENAME TO $db")
+		replace()
 		for _, m := range s.started {
 			m.Restart()
 		}
@@ -213,24 +302,17 @@ func (s *cacheSite) copyStore(t *testing.T) (putBack func()) {
 	}
 }
 
-// compactions returns how often the running nodes have compacted the purge generations.
-func (s *cacheSite) compactions(t *testing.T) (count int) {
-	for _, m := range s.running() {
-		count += int(s.metric(t, m, "klatch_purges_total", `"compacted"`))
-	}
-	return count
-}
+// maxCheckScopes is how many invalidated keys a check can list.
+const maxCheckScopes = 16384
 
-// compact invalidates unused keys until the nodes have compacted the purge generations.
-func (s *cacheSite) compact(t *testing.T, server int) {
-	before := s.compactions(t)
-	testcluster.Eventually(t, func() error {
-		h := s.begin(t, server, inRequest)
-		defer h.end()
-		err := h.invalidateUnused(500)
-		if s.compactions(t) == before {
-			return errors.Join(errors.New("want a compaction"), err)
-		}
-		return nil
-	})
+// flood invalidates more unused keys than a check can list.
+func (s *cacheSite) flood(t *testing.T, server int) {
+	const batch = 500
+	for range maxCheckScopes/batch + 1 {
+		testcluster.Eventually(t, func() error {
+			h := s.begin(t, server, inRequest)
+			defer h.end()
+			return h.invalidateUnused(batch)
+		})
+	}
 }

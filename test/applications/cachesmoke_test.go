@@ -14,7 +14,7 @@ import (
 func TestSmokeCaches(t *testing.T) {
 	for _, application := range []Application{springMVCCaches, Express, Django} {
 		t.Run(application.Name, func(t *testing.T) {
-			s := startCacheSiteOn(t, startLoopbackCluster(t), application, false)
+			s := startCacheSiteOn(t, startLoopbackCluster(t), application, proxied, "")
 			for _, race := range storiesOf(application, quickCacheRaces, quickWriteStories) {
 				s.waitUntilCaching(t) // the previous story may have ended in an outage
 				t.Run(race.name, func(t *testing.T) { race.run(t, s) })
@@ -32,5 +32,6 @@ func startLoopbackCluster(t *testing.T) *cluster {
 	for _, n := range nodes {
 		c.started = append(c.started, &member{Node: n})
 	}
+	c.waitForBackup(t)
 	return c
 }

@@ -5,6 +5,7 @@ package applications
 import (
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -28,25 +29,36 @@ type stage struct {
 	site     *cacheSite
 	requests atomic.Int64
 
-	hot []entry // are written as often as they are read, so clients mostly ask their owners
+	hot []entry // are written as often as they are read, so clients mostly ask the leader
 	// lasting keys are never deleted, so a lost value shows. Most are rarely set, so that clients keep their values.
 	// They have their own cache, which is never invalidated.
 	lasting []entry
+
+	// held keys are set once, at any time of the stage, and are then only contended, like a lock that nobody releases.
+	// No failure of a later write can explain their loss.
+	heldMu sync.Mutex
+	held   []entry
 }
 
 // testRegisters sends random requests with all operations, and checks each key against a register. The faults come
-// last, since the retry of a failed invalidation would remove the values of a later stage.
+// last, since the retry of a failed invalidation would remove the values of a later stage. Only the stage of
+// the rollbacks, in which all nodes also crash at once, may lose a written value.
 func testRegisters(t *testing.T, s *cacheSite, seed uint64) {
-	s.network.intercept(t, s.scatter)
+	s.scatter(t)
 	newStage(t, s).run("calm", seed, false, func(g *stage) {
 		for range calmRequests / settleRequests { // each wait has its own timeout
 			g.await(settleRequests)
 		}
 	})
 	s.network.intercept(t, nil) // a client must be able to avoid a node that has stopped
-	newStage(t, s).run("handovers", seed, false, (*stage).changeNodes)
-	s.network.intercept(t, s.scatter)
-	newStage(t, s).run("faults", seed, true, func(g *stage) { g.causeFaults(rand.New(rand.NewPCG(seed, 0))) })
+	newStage(t, s).run("restarts", seed, false, (*stage).changeNodes)
+	s.scatter(t)
+	random := rand.New(rand.NewPCG(seed, 0))
+	faults := slices.Concat(siteFaults,
+		nodeFaults(func() string { return leader }),
+		nodeFaults(func() string { return pick(random, backup, backup, plainMember) }))
+	newStage(t, s).run("faults", seed, false, func(g *stage) { g.causeFaults(random, faults) })
+	newStage(t, s).run("rollbacks", seed, true, func(g *stage) { g.causeFaults(random, rollbacks) })
 }
 
 func newStage(t *testing.T, s *cacheSite) *stage {
@@ -71,23 +83,9 @@ func newStage(t *testing.T, s *cacheSite) *stage {
 	return g
 }
 
-// run sends requests while events runs, and checks them.
-func (g *stage) run(name string, seed uint64, faulty bool, events func(*stage)) {
-	var randoms []*rand.Rand
-	for client := range registerReaders + registerWriters {
-		randoms = append(randoms, rand.New(rand.NewPCG(seed, uint64(client+1))))
-	}
-	g.note("stage: " + name)
-	g.onEachLasting(opSet)
-	loadgen.Workload{Clients: len(randoms), Pause: 20 * time.Millisecond, Do: func(client, _ int) {
-		g.randomRequest(randoms[client], client < registerWriters)
-		g.requests.Add(1)
-	}}.While(g.t.Context(), func() { events(g) })
-	g.onEachLasting(opRead)
-	g.onEachLasting(opDelete) // asks the owner, even if the servers have the value
-
-	counts := g.check(g.t, faulty)
-	g.t.Logf("%s: %.0f s, %v", name, g.now().Seconds(), counts)
+// run is like runAny, and also requires that the cache has been of use. It ends a test that has failed.
+func (g *stage) run(name string, seed uint64, lossy bool, events func(*stage)) {
+	counts := g.runAny(name, seed, lossy, events)
 	for _, op := range []string{opRead, opLoad, opSet, opAdd, opIncr, opTouch, opDelete, opInvalidate} {
 		if offers(g.site.application, op) && counts[op+" yes"] == 0 {
 			g.t.Errorf("no %s has succeeded, want some", op)
@@ -96,6 +94,30 @@ func (g *stage) run(name string, seed uint64, faulty bool, events func(*stage)) 
 	if hits := counts[opRead+" yes"] - counts[opLoad+" yes"]; hits < counts[opRead+" no"] {
 		g.t.Errorf("%d reads have hit and %d have missed, want more hits", hits, counts[opRead+" no"])
 	}
+	if g.t.Failed() {
+		g.t.FailNow()
+	}
+}
+
+// runAny sends requests while events runs, and checks them. It returns how often each operation had each outcome.
+func (g *stage) runAny(name string, seed uint64, lossy bool, events func(*stage)) (counts map[string]int) {
+	var randoms []*rand.Rand
+	for client := range registerReaders + registerWriters {
+		randoms = append(randoms, rand.New(rand.NewPCG(seed, uint64(client+1))))
+	}
+	g.note("stage: " + name)
+	g.onEach(g.lasting, opSet)
+	loadgen.Workload{Clients: len(randoms), Pause: 20 * time.Millisecond, Do: func(client, _ int) {
+		g.randomRequest(randoms[client], client < registerWriters)
+		g.requests.Add(1)
+	}}.While(g.t.Context(), func() { events(g) })
+	kept := slices.Concat(g.lasting, g.heldKeys())
+	g.onEach(kept, opRead)
+	g.onEach(kept, opDelete) // asks the leader, even if the servers have the value
+
+	counts = g.check(g.t, lossy)
+	g.t.Logf("%s: %.0f s, %d held keys, %v", name, g.now().Seconds(), len(g.heldKeys()), counts)
+	return counts
 }
 
 // note logs an event with the time that a trace would give it.
@@ -120,21 +142,21 @@ func (g *stage) changeNodes() {
 	step("that node is removed", s.started[len(old)].Stop)
 	s.started = old
 	for _, m := range old {
-		step(m.Name+" is restarted", func() {
-			m.Stop()
-			m.Restart()
-			s.waitReady(g.t, m)
-		})
+		step(m.Name+" is restarted", func() { s.restart(g.t, m) })
 	}
 }
 
-// causeFaults lets each fault of a process or of the network happen once.
-func (g *stage) causeFaults(random *rand.Rand) {
-	for _, i := range random.Perm(len(processFaults)) {
-		g.note(processFaults[i].name)
-		processFaults[i].run(g.t, g.site, random, func() { endureFault(random) })
-		g.note("the fault has ended")
-		g.site.waitUntilCaching(g.t)
+// causeFaults lets each fault happen once. After the recovery from each, it reads the lasting keys.
+func (g *stage) causeFaults(random *rand.Rand, faults []cacheFault) {
+	for _, i := range random.Perm(len(faults)) {
+		g.duringFault(func() {
+			g.note(faults[i].name)
+			faults[i].run(g.t, g.site, random, func() { endureFault(random) })
+			g.note("the fault has ended")
+			g.site.settle(g.t)
+		})
+		g.note("the site has recovered")
+		g.onEach(g.lasting, opRead)
 		g.await(settleRequests)
 	}
 }
@@ -144,8 +166,8 @@ func (g *stage) begin(server int, route string) *recordedHandler {
 	return g.record(g.site.begin(g.t, server, route), began)
 }
 
-func (g *stage) onEachLasting(op string) {
-	for i, e := range g.lasting {
+func (g *stage) onEach(entries []entry, op string) {
+	for i, e := range entries {
 		h := g.begin(i%len(g.site.servers), inRequest)
 		h.do(op, e)
 		h.end()
@@ -160,6 +182,9 @@ func (g *stage) randomRequest(random *rand.Rand, writes bool) {
 	}
 	h := g.begin(random.IntN(len(g.site.servers)), pick(random, inRequest, inRequest, inRequest, inJob))
 	defer h.end()
+	if writes && random.IntN(5) == 0 {
+		g.hold(h, random)
+	}
 	var e entry
 	for i := range 1 + random.IntN(4) {
 		if i == 0 || random.IntN(3) == 0 {
@@ -170,6 +195,28 @@ func (g *stage) randomRequest(random *rand.Rand, writes bool) {
 			op = pick(random, mixOf(e)...)
 		}
 		g.access(h, random, op, e)
+	}
+}
+
+func (g *stage) heldKeys() []entry {
+	g.heldMu.Lock()
+	defer g.heldMu.Unlock()
+	return slices.Clone(g.held)
+}
+
+// hold sets a new held key, or tries to add one of the latest.
+func (g *stage) hold(h *recordedHandler, random *rand.Rand) {
+	const latest = 20
+	if held := g.heldKeys(); len(held) > 0 && random.IntN(2) == 0 {
+		g.access(h, random, opAdd, pick(random, held[max(0, len(held)-latest):]...))
+		return
+	}
+	e := product(g.site.newRow())
+	e.cache = pages
+	if h.do(opSet, e).outcome == yes {
+		g.heldMu.Lock()
+		defer g.heldMu.Unlock()
+		g.held = append(g.held, e)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"klatch/internal/loadgen"
 )
@@ -22,8 +23,8 @@ var quickWriteStories = []cacheRace{
 
 var writeStories = append([]cacheRace{
 	{"LostResponse", testLostResponse},
-	{"SetAfterNodeWasAdded", testSetAfterNodeWasAdded},
-	{"SetWhileNodeHangs", testSetWhileNodeHangs},
+	{"WritesOutliveRollback", testWritesOutliveRollback},
+	{"SetWhileLeaderHangs", testSetWhileLeaderHangs},
 }, quickWriteStories...)
 
 // offers reports whether an application's cache has an operation.
@@ -196,18 +197,27 @@ func testLostResponse(t *testing.T, s *cacheSite) {
 	}
 }
 
-func testSetAfterNodeWasAdded(t *testing.T, s *cacheSite) {
-	testSetAfterFalseMiss(t, s, func() { s.add(t) }, func() {})
+// The store goes back in time while all nodes are running. They keep what has been written and deleted since.
+func testWritesOutliveRollback(t *testing.T, s *cacheSite) {
+	for _, save := range []func(*testing.T) func(){s.copyStore, s.backUp} {
+		lock, code, value := product(s.newRow()), product(s.newRow()), cachedValue{Load: "written"}
+		s.must(t, 0, opSet, code, value)
+		restore := save(t)
+		s.must(t, 0, opSet, lock, value)
+		s.must(t, 0, opDelete, code, cachedValue{})
+		restore()
+		time.Sleep(longerThanTrust) // the nodes read the store meanwhile
+		s.settle(t)
+		s.wantEverywhere(t, lock, value)
+		s.wantEverywhere(t, code, cachedValue{})
+	}
 }
 
-func testSetWhileNodeHangs(t *testing.T, s *cacheSite) {
-	s.route(t, s.started[0], nil) // a server whose checks time out would not use its old values
-	testSetAfterFalseMiss(t, s, s.started[1].Pause, s.started[1].Resume)
-}
-
-// Server 1 has loaded some products. After a change of their owners, requests on server 0 miss them, change their rows,
-// and set the new values. If those sets counted as loads, server 1 would keep the old ones.
-func testSetAfterFalseMiss(t *testing.T, s *cacheSite, changeOwners, restore func()) {
+// Server 1 has loaded some products. While the leader hangs, requests on server 0 miss them, change their rows, and set
+// the new values. If those sets counted as loads, server 1 would keep the old ones.
+func testSetWhileLeaderHangs(t *testing.T, s *cacheSite) {
+	hanging := s.withRole(t, leader)
+	s.route(t, s.withRole(t, plainMember), nil) // a server whose checks time out would not use its old values
 	const count = 40
 	var entries []entry
 	for range count {
@@ -215,7 +225,7 @@ func testSetAfterFalseMiss(t *testing.T, s *cacheSite, changeOwners, restore fun
 		s.read(t, 1, e)
 		entries = append(entries, e)
 	}
-	changeOwners()
+	hanging.Pause()
 	var misses atomic.Int64
 	loadgen.Workload{Clients: count, Requests: 1, Do: func(client, _ int) {
 		e := entries[client]
@@ -233,7 +243,7 @@ func testSetAfterFalseMiss(t *testing.T, s *cacheSite, changeOwners, restore fun
 	if misses.Load() == 0 {
 		t.Errorf("all %d keys have hit, want some misses", count)
 	}
-	restore()
-	s.waitUntilCaching(t)
+	hanging.Resume()
+	s.settle(t)
 	s.readEverywhere(t, entries...)
 }

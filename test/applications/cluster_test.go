@@ -4,6 +4,7 @@ package applications
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
@@ -34,6 +35,8 @@ type cluster struct {
 	bridge   *netns.Bridge
 	postgres *pgtest.Server      // nil for the embedded store
 	ca       *testcert.Authority // nil without TLS
+	size     int                 // how many nodes it starts with; 0 for three
+	program  string              // of new nodes; empty for bin/klatch
 
 	database      string
 	token, tokens string // the applications' token, and the file of all tokens
@@ -47,11 +50,12 @@ type cluster struct {
 type member struct {
 	*testcluster.Node
 	ip        string
+	flags     []string      // of its first start, without --join
 	storeLink *pgtest.Proxy // its way to PostgreSQL
 	logOffset int64         // how much of its log is in cluster.calls
 }
 
-// start starts three nodes.
+// start starts the first nodes.
 func (c *cluster) start(t *testing.T) {
 	c.t = t
 	c.bridge = netns.NewBridge(t)
@@ -73,7 +77,7 @@ func (c *cluster) start(t *testing.T) {
 		_, c.database, err = c.postgres.Database()
 		check(t, err)
 	}
-	for range 3 {
+	for range cmp.Or(c.size, 3) {
 		c.add(t)
 	}
 }
@@ -87,14 +91,28 @@ func (c *cluster) scheme() string {
 
 // add starts a node on a new host, and waits until it is ready.
 func (c *cluster) add(t *testing.T, flags ...string) *member {
-	host, ip := c.bridge.Attach(c.t, c.unused[0].Name), c.bridge.Address(len(c.started)+1)
-	host.SetAddress(t, ip)
-	return c.addOn(t, host, ip, flags...)
+	m := c.launch(t, flags...)
+	c.waitReady(t, m)
+	return m
 }
 
 // addOn is like add for an existing host.
 func (c *cluster) addOn(t *testing.T, host *netns.Namespace, ip string, flags ...string) *member {
+	m := c.launchOn(t, host, ip, flags...)
+	c.waitReady(t, m)
+	return m
+}
+
+// launch is like add, but does not wait.
+func (c *cluster) launch(t *testing.T, flags ...string) *member {
+	host, ip := c.bridge.Attach(c.t, c.unused[0].Name), c.bridge.Address(maxNodes-len(c.unused)+1)
+	host.SetAddress(t, ip)
+	return c.launchOn(t, host, ip, flags...)
+}
+
+func (c *cluster) launchOn(t *testing.T, host *netns.Namespace, ip string, flags ...string) *member {
 	m := &member{Node: c.unused[0], ip: ip}
+	m.Program = c.program
 	m.Namespace = host
 	m.API = ip + ":7070"
 	m.Admin = ip + ":7071"
@@ -102,7 +120,7 @@ func (c *cluster) addOn(t *testing.T, host *netns.Namespace, ip string, flags ..
 	c.unused = c.unused[1:]
 	c.started = append(c.started, m)
 
-	flags = append(flags, "--http", "0.0.0.0:7070", "--admin", "0.0.0.0:7071", "--join", c.running()[0].Gossip,
+	flags = append(flags, "--http", "0.0.0.0:7070", "--admin", "0.0.0.0:7071",
 		"--api-tokens", c.tokens, "--log.access", "json", "--drain-grace", "3s")
 	if c.ca == nil {
 		flags = append(flags, "--insecure", "http")
@@ -121,10 +139,18 @@ func (c *cluster) addOn(t *testing.T, host *netns.Namespace, ip string, flags ..
 		m.storeLink = link
 		flags = append(flags, "--store", link.URL(c.database), "--store.user", c.database)
 	}
-	m.Start(flags...)
+	m.flags = flags
+	m.Start(append(flags, "--join", c.running()[0].Gossip)...)
 	c.t.Cleanup(func() { m.Kill() }) // a graceful shutdown would outlast the links and hosts of later nodes
-	c.waitReady(t, m)
 	return m
+}
+
+// restart stops a node unless it has exited, and starts it with additional flags. It waits until the node is ready.
+// The node finds its peers through PostgreSQL.
+func (c *cluster) restart(t *testing.T, m *member, flags ...string) {
+	t.Helper()
+	m.Start(slices.Concat(m.flags, flags, []string{"--join="})...)
+	c.waitReady(t, m)
 }
 
 // running returns the nodes that have not exited, oldest first.

@@ -65,6 +65,10 @@ public class MvcCaches {
     session.setAttribute("created", 0);
   }
 
+  /** Fails without that session. */
+  @GetMapping("/app")
+  void requireSession(@SessionAttribute("created") Integer created) {}
+
   @GetMapping("/cache/request")
   void request(@RequestParam("id") String id, @SessionAttribute(name = "created", required = false) Integer created) {
     runCommands(id, Map.of());
