@@ -71,12 +71,13 @@ func (s *Service) writeApart(ctx context.Context, c writeCall) (PutReply, error)
 		return PutReply{}, cmp.Or(err, errChanging)
 	}
 	isPurged := func(item Fill) bool { return v.log.generation(c.Tenant, item.Key).Epoch > req.Epoch }
+	s.mu.Lock()
 	if req.AfterMiss && (!v.log.knows(c.Tenant, req.Position) || slices.ContainsFunc(req.Items, isPurged)) {
+		s.mu.Unlock()
 		return PutReply{v.log.epoch(c.Tenant), slices.Repeat([]PutResult{{Status: Stale}}, len(req.Items))}, nil
 	}
 	items, scopes := make([]PutResult, len(req.Items)), append(req.keys(), c.Invalidates...)
 	now := time.Now()
-	s.mu.Lock()
 	for i, item := range req.Items {
 		items[i].Status = Dropped
 		if req.AfterMiss {

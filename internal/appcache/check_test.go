@@ -103,8 +103,9 @@ func TestFloodOfInvalidationsSparesOtherApplications(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+		synctest.Wait()
 		for _, n := range c.nodes {
-			if logged := n.view.Load().log.scopes; logged != min(keys, maxLogged) {
+			if logged := n.replica.log.scopes; logged != min(keys, maxLogged) {
 				t.Errorf("the log has %d scopes, want %d", logged, min(keys, maxLogged))
 			}
 		}
@@ -191,6 +192,8 @@ func TestCarriedCheckUsesOnlyWhatItKnowsToBeComplete(t *testing.T) {
 		position := node.checkFrom(from).Position
 		want("after too many invalidations", false, 0)
 
+		from = Position{position.Source, position.Epoch + 1}
+		want("ahead of the node", false, 0)
 		from = Position{"lineage." + tenant, position.Epoch}
 		want("from an unknown lineage", false, 0)
 		from = position

@@ -81,7 +81,7 @@ type follower struct {
 }
 
 func newFollower(ctx context.Context, l *leader, m member, holds bool) *follower {
-	f := &follower{member: m, leader: l, start: l.log.position(), getsValues: holds, holds: holds}
+	f := &follower{member: m, leader: l, start: l.log.latest, getsValues: holds, holds: holds}
 	f.life, f.stop = context.WithCancel(ctx)
 	f.wake = make(chan struct{}, 1)
 	f.push() // no write may return before the member has caught up
@@ -263,5 +263,5 @@ func (s *Service) serveBatch(_ context.Context, c batchCall) (batchReply, error)
 		in.next++
 		in.arrived = now
 	}
-	return batchReply{Position: s.replica.log.position(), IsLeaving: s.phase >= leaving}, nil
+	return batchReply{Position: s.replica.log.latest, IsLeaving: s.phase >= leaving}, nil
 }

@@ -15,14 +15,10 @@ type leader struct {
 	active    time.Time // when writes may begin
 	followers []*follower
 	joiners   map[proto.Sender]bool
-	loads     *loads
+	loads     loads
 	// isFrozen means that it serves nothing, because it may have proposed a roster without itself. The store may apply
 	// that at any time, until another roster has taken its place.
 	isFrozen bool
-}
-
-func newLeader(r *replica, begins beginning, loadsBytes int) *leader {
-	return &leader{replica: r, begins: begins, joiners: map[proto.Sender]bool{}, loads: newLoads(r.log, loadsBytes)}
 }
 
 // follow moves on to a roster of the same term, and returns the new followers. Their feeds must end with ctx.

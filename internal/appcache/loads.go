@@ -31,10 +31,6 @@ type loads struct {
 	byKey map[loadKey]*load
 }
 
-func newLoads(log *purgeLog, maxBytes int) *loads {
-	return &loads{log: log, limit: max(maxBytes/loadBytes, 1), byKey: map[loadKey]*load{}}
-}
-
 // find returns the load of a key, or nil if there is none whose fill would be accepted. An overdue load stays for
 // another term, so that a waiter can learn the term's length.
 func (all *loads) find(key loadKey, now time.Time) *load {
@@ -54,14 +50,17 @@ func (all *loads) end(key loadKey) {
 	}
 }
 
-// grant lets a client load a key, unless its fill would be dropped anyway.
-func (all *loads) grant(key loadKey, cache string, since *uint64, now time.Time) {
-	if !all.log.survives(key.tenant, since, cache, key.key) {
-		return
-	}
-	term := firstTerm
-	if overdue := all.byKey[key]; overdue != nil {
-		term = min(2*overdue.term, maxTerm)
+// grant lets a client load a key, unless its fill would be dropped anyway. If another client's load is not overdue,
+// grant returns that instead.
+func (all *loads) grant(key loadKey, cache string, since *uint64, now time.Time) (awaited *load) {
+	term, held := firstTerm, all.find(key, now)
+	switch {
+	case held != nil && now.Before(held.overdue):
+		return held
+	case !all.log.survives(key.tenant, since, cache, key.key):
+		return nil
+	case held != nil:
+		term = min(2*held.term, maxTerm)
 		all.end(key)
 	}
 	for other := range all.byKey { // in random order
@@ -71,6 +70,7 @@ func (all *loads) grant(key loadKey, cache string, since *uint64, now time.Time)
 		all.end(other)
 	}
 	all.byKey[key] = &load{cache: cache, since: *since, term: term, overdue: now.Add(term), ended: make(chan struct{})}
+	return nil
 }
 
 func (all *loads) sweep(now time.Time) {

@@ -68,7 +68,7 @@ func (s *Service) planAsLeader() step {
 		return l.afterFreeze(s.proposing(roster{Lineage: newID(), Limit: r.Limit, Apart: true}))
 	case len(l.joiners) > 0:
 		return s.proposing(r.with(slices.Collect(maps.Keys(l.joiners))...))
-	case l.log.position() > r.Limit-epochBlock/2:
+	case l.log.latest > r.Limit-epochBlock/2:
 		r.Limit += epochBlock
 		return s.proposing(r)
 	}

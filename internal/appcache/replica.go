@@ -55,13 +55,8 @@ func (r *replica) dropValues(names *names, maxBytes int) {
 }
 
 func (r *replica) apply(c change, now time.Time) {
-	if c.Epoch != 0 {
-		r.log.add(c)
-	}
-	if c.Begins != nil {
-		r.log.beginTerm(*c.Begins)
-		r.isComplete = true
-	}
+	r.log.add(c)
+	r.isComplete = r.isComplete || c.Begins != nil
 	for _, g := range c.Purged {
 		r.values.purge(c.Tenant, g.Scope)
 	}

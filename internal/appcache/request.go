@@ -104,10 +104,7 @@ type InvalidateRequest struct {
 }
 
 func (r InvalidateRequest) validate() error {
-	if err := validateScopes("scopes", r.Scopes, 1, purge.MaxScopes); err != nil {
-		return err
-	}
-	return validateScopes("caches", r.Caches, 0, purge.MaxScopes)
+	return validateScopes("scopes", r.Scopes, 1, purge.MaxScopes)
 }
 
 // Header is the common part of a get, a fill and a put.

@@ -371,7 +371,7 @@ func TestFounderWaitsForTheFormerMembersAndResetsTheClients(t *testing.T) {
 			time.Sleep(10 * time.Millisecond)
 		}
 		founded := time.Now()
-		if _, ok := c.nodes[2].CarriedCheck(tenant, Position{c.nodes[2].view.Load().log.source(tenant), 1 << 40}); ok {
+		if _, ok := c.nodes[2].CarriedCheck(tenant, Position{Source: c.nodes[2].view.Load().log.source(tenant), Epoch: c.nodes[2].currentRoster().Term}); ok {
 			t.Error("the founder has answered a check at once, want it to wait out a lease")
 		}
 		c.settle()

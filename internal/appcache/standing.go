@@ -84,8 +84,7 @@ type view struct {
 
 // publish makes the standing visible to the calls. The caller holds s.mu.
 func (s *Service) publish() {
-	v := &view{renewed: s.renewed, from: s.from, term: s.term, isApart: s.roster.Apart}
-	v.obstacle = s.obstacle()
+	v := &view{renewed: s.renewed, from: s.from, term: s.term, isApart: s.roster.Apart, obstacle: s.obstacle()}
 	v.isDown = s.troubled > downTicks
 	if len(s.roster.Members) > 0 {
 		v.leader = s.roster.Members[0].Node
@@ -166,7 +165,8 @@ func (s *Service) lead(r roster) {
 			s.restored.applyTo(&s.replica, now)
 		}
 		s.replica.apply(change{Begins: &begins}, now)
-		s.leader = newLeader(&s.replica, begins, int(s.opts.MaxBytes/loadsPart))
+		s.leader = &leader{replica: &s.replica, begins: begins, joiners: map[proto.Sender]bool{}}
+		s.leader.loads = loads{s.replica.log, int(s.opts.MaxBytes / loadsPart / loadBytes), map[loadKey]*load{}}
 	}
 	for _, f := range s.leader.follow(s.term, r, active) {
 		s.feeds.Go(func() { s.feed(f) })

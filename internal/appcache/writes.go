@@ -21,7 +21,7 @@ func (s *Service) serveWrite(ctx context.Context, c writeCall) (PutReply, error)
 	}
 	s.mu.Lock()
 	l, err := s.servingLeader()
-	if err == nil && (time.Now().Before(l.active) || l.log.position()+1 >= s.roster.Limit || s.roster.Apart) {
+	if err == nil && (time.Now().Before(l.active) || l.log.latest+1 >= s.roster.Limit || s.roster.Apart) {
 		err = errChanging
 	}
 	if err != nil {

@@ -27,6 +27,7 @@ import (
 	"klatch/internal/admin"
 	"klatch/internal/admin/page"
 	"klatch/internal/api"
+	"klatch/internal/appcache"
 	"klatch/internal/events"
 	"klatch/internal/module"
 	"klatch/internal/node/agent"
@@ -156,6 +157,10 @@ func serve(service *admin.Service, more page.Set) *console {
 	return c
 }
 
+type noCaches struct{ admin.ApplicationCaches }
+
+func (noCaches) Status() (appcache.Role, []string) { return "", nil }
+
 // withoutCluster returns a console that can only render templates and log visitors in.
 func withoutCluster() *console {
 	service := &admin.Service{Node: fakeNode{}, Guard: access.NewGuard(zap.NewNop()), Logger: zap.NewNop()}
@@ -178,7 +183,7 @@ func start(t *testing.T, tokens string) (*fakeCluster, *httptest.Server, *observ
 	}
 	f := newFakeCluster(t)
 	service := &admin.Service{
-		Node: fakeNode{}, Cluster: f, Guard: guard, Logger: zap.New(core), Tenants: f,
+		Node: fakeNode{}, Cluster: f, Guard: guard, Logger: zap.New(core), Tenants: f, ApplicationCaches: noCaches{},
 		Events: events.New(proto.Sender{}, time.Now), Timeline: timeline.New(timeline.Options{}),
 	}
 	t.Cleanup(service.Close)

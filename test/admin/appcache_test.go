@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/admin"
 	"klatch/internal/appcache"
 	"klatch/internal/testkit"
 )
@@ -28,13 +29,13 @@ func (o *operator) cacheHeader() string {
 
 func (o *operator) fillTea() {
 	o.api(fmt.Sprintf(`%sfill {%s,"items":[{"key":%q,"value":"MQ==","tags":[%q],"ttlMs":600000}]}`,
-		cacheAPI, o.cacheHeader(), teaKey, products.TagScope("acme")), 204, nil)
+		cacheAPI, o.cacheHeader(), teaKey, products.TagScope("acme")), 200, nil)
 }
 
 func (o *operator) wantTea(want appcache.Status) {
 	o.t.Helper()
 	var reply struct{ Items []appcache.Item }
-	o.api(fmt.Sprintf(`%sget {%s,"keys":[%q]}`, cacheAPI, o.cacheHeader(), teaKey), 200, &reply)
+	o.api(fmt.Sprintf(`%sget {%s,"version":2,"keys":[%q]}`, cacheAPI, o.cacheHeader(), teaKey), 200, &reply)
 	if got := reply.Items[0].Status; got != want {
 		o.t.Errorf("get = %s, want %s", got, want)
 	}
@@ -81,6 +82,25 @@ func TestOperatorSeesAndPurgesApplicationCaches(t *testing.T) {
 	s.send("POST /cache/application?application=shop&name=products&tenant=default", 403, "text/html")
 }
 
+func TestOperatorSeesLeaderAndBackup(t *testing.T) {
+	testkit.Integration(t)
+	s := &shop{operator: newOperator(t)}
+	s.fillTea()
+	s.wantRow(`Application caches: n[12] leads, and n[12] is the backup\.`)
+	var status admin.Status
+	s.api("GET /v1/cluster", 200, &status)
+	if roles := status.Cache.Of("n1") + status.Cache.Of("n2"); roles != "leaderbackup" && roles != "backupleader" {
+		t.Errorf("GET /v1/cluster has %+v, want a leader and a backup", status.Cache)
+	}
+	if page := s.page("GET /nodes"); !strings.Contains(page, "<dd>leader</dd>") || !strings.Contains(page, "<dd>backup</dd>") {
+		t.Errorf("the Nodes page = %s, want both roles", page)
+	}
+	const copies = "klatch_application_cache_copies 2"
+	if metrics := s.send("GET /metrics", 200, "text/plain").Body.String(); !strings.Contains(metrics, copies) {
+		t.Errorf("the metrics lack %s", copies)
+	}
+}
+
 func TestChecksUseUpNoOtherRateLimit(t *testing.T) {
 	testkit.Integration(t)
 	o := newOperator(t)
@@ -119,7 +139,7 @@ func TestCachedValuesTravelUnencoded(t *testing.T) {
 	o.api(put(`"length":2,"value":"MQ=="`, "abcde"), 400, nil)
 	o.api(put(`"length":2`, "\n\xff\x00yz"), 200, nil)
 
-	get := fmt.Sprintf(`%sget {%s,"keys":[%q,%q,%q]}`, cacheAPI, header, other, strings.Repeat("m", 22), teaKey)
+	get := fmt.Sprintf(`%sget {%s,"version":2,"keys":[%q,%q,%q]}`, cacheAPI, header, other, strings.Repeat("m", 22), teaKey)
 	w := o.send(get, 200, valuesType)
 	want := regexp.MustCompile(`^\{"items":\[\{"status":"hit","length":3,.*"load".*"length":2,.*\}$`)
 	line, values, _ := strings.Cut(w.Body.String(), "\n")
@@ -147,18 +167,18 @@ func TestCallsCarryTheCachesCheck(t *testing.T) {
 		}
 		return w.Body.String()
 	}
-	const purged = `1 \S+ k{22}=1`
-	header := fmt.Sprintf(`"application":"shop","cache":"products","source":%q,"epoch":0`, first.Source)
-	get := fmt.Sprintf(`%sget {%s,"keys":[%q],"sinceCheck":true}`, cacheAPI, header, teaKey)
+	purged := fmt.Sprintf(`%d \S+ k{22}=%[1]d`, first.Epoch+1)
+	header := fmt.Sprintf(`"application":"shop","cache":"products","source":%q,"epoch":%d`, first.Source, first.Epoch)
+	get := fmt.Sprintf(`%sget {%s,"version":2,"keys":[%q],"sinceCheck":true}`, cacheAPI, header, teaKey)
 	want(read, 200, "")
 	want(get, 400, "")
 
-	o.header.Set("Klatch-Cache-Check", "0 "+first.Source)
+	o.header.Set("Klatch-Cache-Check", fmt.Sprint(first.Epoch, " ", first.Source))
 	testkit.WaitFor(t, time.Minute, "a node that is in sync with its new peer", func() bool {
 		o.cacheHeader()
 		return o.send(read, 200, "application/json").Header().Get("Klatch-Cache-Check") != ""
 	})
-	want(read, 200, `0 \S+`)
+	want(read, 200, fmt.Sprintf(`%d \S+`, first.Epoch))
 	want(cacheAPI+`invalidate {"scopes":["`+teaKey+`"]}`, 204, purged)
 	want(read, 200, purged)
 	want("POST /v1/sessions/"+session.ID+"/lock", 200, purged)
@@ -168,7 +188,7 @@ func TestCallsCarryTheCachesCheck(t *testing.T) {
 		}
 	}
 
-	for _, useless := range []string{"junk", "-1 x", "0 unknown", "99 " + first.Source} {
+	for _, useless := range []string{"junk", "-1 x", "99 " + first.Source, "0 unknown"} {
 		o.header.Set("Klatch-Cache-Check", useless)
 		want(read, 200, "")
 	}
@@ -176,6 +196,6 @@ func TestCallsCarryTheCachesCheck(t *testing.T) {
 		t.Errorf("get = %s, want no items", got)
 	}
 	o.logIn("read", "default")
-	o.header.Set("Klatch-Cache-Check", "0 "+first.Source)
+	o.header.Set("Klatch-Cache-Check", fmt.Sprint(first.Epoch, " ", first.Source))
 	want(read, 200, "")
 }
