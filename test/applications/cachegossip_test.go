@@ -77,8 +77,8 @@ func testWithoutGossip(t *testing.T, s *cacheSite) {
 		h := s.begin(t, server, inRequest)
 		defer h.end()
 		_, _, err := h.call(opSet, product(s.newRow()), cachedValue{Load: "written"})
-		if err == nil || !strings.Contains(err.Error(), "cache-not-replicated") {
-			t.Errorf("VIOLATION: a set has returned the error %v, want cache-not-replicated", err)
+		if err == nil || !strings.Contains(err.Error(), "cache-needs-gossip") {
+			t.Errorf("VIOLATION: a set has returned the error %v, want cache-needs-gossip", err)
 		}
 	}
 }
