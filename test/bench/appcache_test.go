@@ -157,7 +157,9 @@ func compareCapacity(b *testing.B, size int, send func(*cacheclient.Client, cach
 			held, peak := cacheclient.Held(b, cluster, values), 0
 			for _, n := range cluster {
 				peak = max(peak, n.PeakMemory())
+				n.Kill() // an orderly stop would try to save a full cache
 			}
+			b.ReportMetric(0, "ns/op")
 			b.ReportMetric(float64(values.Count), "sent")
 			b.ReportMetric(float64(held), "held")
 			b.ReportMetric(float64(peak>>20), "MiB-resident")
