@@ -62,7 +62,7 @@ func (s *Service) obstacle() error {
 	switch {
 	case s.stopped:
 		return errStopped
-	case !s.opts.Serves && r.Holders == 0 && !r.Apart:
+	case (!s.opts.Serves || s.phase == stopping) && r.Holders == 0 && !r.Apart: // it will not found a lineage
 		return errNoLeader
 	case s.hasOldNodes():
 		return errOldNodes

@@ -80,7 +80,7 @@ func (s *Service) read(ctx context.Context) (store.CAS, error) {
 		record, err = s.opts.Store.Get(ctx, rosterKey)
 	}
 	var stored roster
-	if json.Unmarshal(record.Value, &stored) != nil || stored.Holders < 0 || stored.Holders > min(2, len(stored.Members)) {
+	if json.Unmarshal(record.Value, &stored) != nil || uint(stored.Holders) > uint(min(2, len(stored.Members))) {
 		stored = roster{}
 	}
 	s.mu.Lock()
