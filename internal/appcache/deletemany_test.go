@@ -44,7 +44,8 @@ func TestDeleteManyPurgesAllKeysAtOnce(t *testing.T) {
 				loader := c.begin(1)
 				loader.fill(price, "old price")
 				loader.fill(page, "old page")
-				if got, want := r.deleteMany(op, price, page), []WriteStatus{Deleted, Deleted}; !slices.Equal(got, want) {
+				want := []WriteStatus{Deleted, Deleted}
+				if got := r.deleteMany(op, price, page); !slices.Equal(got, want) {
 					t.Errorf("delete = %v, want %v", got, want)
 				}
 				purged := c.nodes[1].checkFrom(loader.Position).Purged

@@ -219,7 +219,7 @@ func await(ctx context.Context, batches []*batch) error {
 		case <-b.feed.Done():
 			return errChanging
 		case <-ctx.Done():
-			return errUnacknowledged
+			return errChanging
 		}
 	}
 	return nil

@@ -104,7 +104,8 @@ func (c *testCluster) add(change ...func(*Options)) *testNode {
 		Self:  proto.Sender{Node: strconv.Itoa(len(c.nodes)), Incarnation: uint64(len(c.nodes) + 1)},
 		Peers: n, Serves: true, Gossips: n.caching == proto.CachingWithGossip,
 		Registered: n.listRegistered, Unreachable: n.isUnreachable,
-		Store: n.store, Paused: func() bool { return false }, SaveBytes: func(context.Context) int { return c.saveBytes },
+		Store: n.store, Paused: func() bool { return false },
+		SaveBytes:    func(context.Context) int { return c.saveBytes },
 		StaleIfError: staleIfError, Purges: purges, MaxBytes: c.maxBytes, Problems: health.New(zap.NewNop()),
 	}
 	for _, f := range change {

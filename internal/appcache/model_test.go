@@ -170,7 +170,8 @@ func injectManyFaults(h *history, random *rand.Rand) {
 func restartAll(h *history, random *rand.Rand) {
 	c := h.cluster
 	if random.IntN(3) == 0 {
-		_, _ = c.running()[0].Invalidate(h.t.Context(), tenant, invalidations(articles, random.IntN(1e6), 2*maxCarried)[0])
+		burst := invalidations(articles, random.IntN(1e6), 2*maxCarried)[0]
+		_, _ = c.running()[0].Invalidate(h.t.Context(), tenant, burst)
 		return
 	}
 	h.restarts.Add(1)
@@ -191,7 +192,10 @@ func changeApartNodes(h *history, random *rand.Rand) {
 	case len(c.running()) > 1+random.IntN(2):
 		_ = victim.tryLeave() // a leader loses its written values if another node has just started
 	default:
-		c.caching = []proto.Caching{proto.CachingWithoutGossip, proto.CachingWithoutGossip, proto.CachingWithGossip}[n-2]
+		c.caching = proto.CachingWithoutGossip
+		if n == 2 {
+			c.caching = proto.CachingWithGossip
+		}
 		c.join()
 	}
 }
@@ -207,8 +211,8 @@ type check struct {
 	find      func(register) int
 }
 
-// runHistory runs eight processes for 45 seconds, which outlasts resultLifetime. Unless the history is lossy, three more
-// count under a lock.
+// runHistory runs eight processes for 45 seconds, which outlasts resultLifetime. Unless the history is lossy, three
+// more count under a lock.
 func runHistory(t *testing.T, seed uint64, kind historyKind) *history {
 	random := rand.New(rand.NewPCG(seed, 0))
 	c := &testCluster{t: t, maxBytes: 64 << 20}

@@ -12,7 +12,7 @@ import (
 // This file decides how the roster should change. A wrong suspicion costs time, but never a promise.
 
 const (
-	// The leader removes a member that is silent for removalTicks, and the backup replaces a leader after takeoverTicks.
+	// The leader removes a silent member after removalTicks, and the backup replaces a leader after takeoverTicks.
 	// A leader that would be left with a minority waits longer. In a partition, the larger side thus gets the caches.
 	removalTicks, takeoverTicks, minorityTicks = 10, 15, 25
 	// Any other node lacks the written values, so it replaces the holders only if they have not been registered for
@@ -37,7 +37,7 @@ func (s *Service) plan() step {
 	case rank == 0:
 		return s.planAsLeader()
 	case rank > 0 && rank < r.Holders && s.isSuspect(r.Members[0], s.inbound.silent, takeoverTicks):
-		return s.proposing(r.without(r.Members[0]).waiting())
+		return s.forcing(r.without(r.Members[0]))
 	case (rank > 0 && rank < r.Holders) || s.phase >= leaving || s.registered == nil || s.hasOldNodes():
 		return nil
 	case r.Apart && len(s.registered) > 1 && s.hasRegistered(proto.CachingWithoutGossip) && !s.isAhead:
@@ -57,11 +57,11 @@ func (s *Service) planAsLeader() step {
 	r.Waits = false
 	switch {
 	case s.hasOldNodes():
-		return s.proposing(r.ended().waiting())
+		return s.forcing(r.ended())
 	case s.doubts:
 		return s.proposing(r.foundedBy(s.opts.Self))
 	case len(suspects) > 0 || s.isAhead:
-		return s.proposing(r.without(suspects...).waiting())
+		return s.forcing(r.without(suspects...))
 	case time.Now().Before(l.active):
 		return nil // any other change would let the next leader forget the wait
 	case !s.opts.Gossips && len(s.registered) > 1:
@@ -78,6 +78,12 @@ func (s *Service) planAsLeader() step {
 func (s *Service) proposing(next roster) step {
 	base := s.roster
 	return func(ctx context.Context) { s.propose(ctx, base, next) }
+}
+
+// forcing is like proposing, for a change without the consent of all members.
+func (s *Service) forcing(next roster) step {
+	next.Waits = true
+	return s.proposing(next)
 }
 
 // isSuspect reports whether a member seems to have failed. Gossip knows at once if its process has exited.

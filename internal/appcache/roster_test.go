@@ -93,7 +93,8 @@ var incidents = map[string]func(c *testCluster){
 		during(time.Second, c.reportRollback)
 	},
 	"roster is corrupt": func(c *testCluster) {
-		if _, err := c.store.Put(c.t.Context(), rosterKey, []byte("{"), store.PutOptions{TTL: store.Forever}); err != nil {
+		_, err := c.store.Put(c.t.Context(), rosterKey, []byte("{"), store.PutOptions{TTL: store.Forever})
+		if err != nil {
 			c.t.Error(err)
 		}
 		time.Sleep(time.Second)
@@ -145,7 +146,9 @@ func TestWritesStallOnlyBriefly(t *testing.T) {
 		"backup hangs":  {func(c *testCluster) { crash(c.nodes[1]) }, 4 * time.Second},
 		// The larger side gets the caches.
 		"leader is partitioned": {incidents["leader is partitioned"], 4 * time.Second},
-		"backup is partitioned": {func(c *testCluster) { during(time.Minute, c.partition(c.nodes[1])) }, 4 * time.Second},
+		"backup is partitioned": {
+			func(c *testCluster) { during(time.Minute, c.partition(c.nodes[1])) }, 4 * time.Second,
+		},
 	} {
 		for _, size := range []int{3, 20} {
 			t.Run(fmt.Sprint(name, "/", size), func(t *testing.T) {
@@ -371,7 +374,8 @@ func TestFounderWaitsForTheFormerMembersAndResetsTheClients(t *testing.T) {
 			time.Sleep(10 * time.Millisecond)
 		}
 		founded := time.Now()
-		if _, ok := c.nodes[2].CarriedCheck(tenant, Position{Source: c.nodes[2].view.Load().log.source(tenant), Epoch: c.nodes[2].currentRoster().Term}); ok {
+		first := Position{c.nodes[2].view.Load().log.source(tenant), c.nodes[2].currentRoster().Term}
+		if _, ok := c.nodes[2].CarriedCheck(tenant, first); ok {
 			t.Error("the founder has answered a check at once, want it to wait out a lease")
 		}
 		c.settle()

@@ -59,7 +59,7 @@ func (s *Service) save(ctx context.Context, base roster) {
 	} else if err != nil && s.replica.values.hasWritten() {
 		s.stopErr = err
 	} else if omitted > 0 {
-		s.stopErr = fmt.Errorf("%d of them exceed the %d KiB that the last node may save in the store", omitted, limit>>10)
+		s.stopErr = fmt.Errorf("%d of them exceed the %d KiB that the last node may save", omitted, limit>>10)
 	}
 	s.mu.Unlock()
 	if err == nil || errors.Is(err, store.ErrFull) {

@@ -22,8 +22,8 @@ import (
 const (
 	leaseTime = 2 * time.Second
 	leaseWait = leaseTime + leaseTime/50 // the clocks' rates may differ
-	// tickEvery is the unit of suspicion. Counting ticks keeps a node that was itself paused or starved of CPU time from
-	// suspecting all others.
+	// tickEvery is the unit of suspicion. Counting ticks keeps a node that was itself paused or starved of CPU time
+	// from suspecting all others.
 	tickEvery = 100 * time.Millisecond
 	// doubtFor is how long after a lapse of its lease a node cannot tell whether a rollback has undone its removal.
 	doubtFor = time.Minute
@@ -57,8 +57,8 @@ type standing struct {
 
 	readAt   time.Time // the start of the last read that has confirmed the roster
 	storeErr error     // of the last use of the store
-	// isAhead means that the store has gone back to an earlier roster. doubts means that this node may have been removed
-	// by a roster that it has lost, and so may lack purges.
+	// isAhead means that the store has gone back to an earlier roster. doubts means that this node may have been
+	// removed by a roster that it has lost, and so may lack purges.
 	isAhead, doubts bool
 
 	registered map[proto.Sender]proto.Caching // see Options.Registered

@@ -115,13 +115,6 @@ func (n *names) removeTenant(tenant string) {
 	delete(n.byTenant, tenant)
 }
 
-// ofTenant returns the figures of a tenant's caches, in a new map.
-func (n *names) ofTenant(tenant string) map[Name]*figures {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return maps.Clone(n.byTenant[tenant])
-}
-
 // byLabel returns the figures of all tenants' caches, by the names that the metrics give them.
 func (n *names) byLabel() map[Name][]*figures {
 	n.mu.Lock()
@@ -150,7 +143,9 @@ type Summary struct {
 // Summaries returns a summary of each of a tenant's caches, in no particular order.
 func (s *Service) Summaries(tenant string) (all []Summary) {
 	role, _ := s.Status()
-	for name, f := range s.names.ofTenant(tenant) {
+	s.names.mu.Lock()
+	defer s.names.mu.Unlock()
+	for name, f := range s.names.byTenant[tenant] {
 		one := Summary{Name: name, Hits: f.localHits.Load() + f.sharedHits.Load(), Misses: f.misses.Load()}
 		if role == Leader || role == Apart {
 			one.Entries, one.Bytes = uint64(f.entries.Load()), uint64(f.bytes.Load())

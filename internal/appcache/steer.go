@@ -164,7 +164,7 @@ func (s *Service) serveRoster(_ context.Context, r roster) (struct{}, error) {
 	return struct{}{}, nil
 }
 
-// serveJoin serves joinMethod. It first calls the node back, since writes would stall for a member that it cannot reach.
+// serveJoin serves joinMethod. It first calls the node back, since an unreachable member would stall the writes.
 func (s *Service) serveJoin(ctx context.Context, node proto.Sender) (struct{}, error) {
 	err := tell(ctx, s, node.Node, rosterMethod, s.currentRoster())
 	s.mu.Lock()

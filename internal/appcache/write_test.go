@@ -279,7 +279,7 @@ func TestLargestValuesAreSharedOneForEachReply(t *testing.T) {
 		c.begin(0).write(Set, small, "small", "stored")
 		r := c.begin(1)
 		r.want(key, large)
-		items, err := r.node.Get(t.Context(), tenant, GetRequest{Header: r.Header, Keys: []string{small, key}, Version: 2})
+		items, err := r.node.Get(t.Context(), tenant, GetRequest{r.Header, []string{small, key}, false, 2})
 		if err != nil || items[0].Status != Hit || items[1].Status != Pending {
 			t.Errorf("Get = %s, %s, %v, want hit and pending", items[0].Status, items[1].Status, err)
 		}

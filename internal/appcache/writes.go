@@ -10,9 +10,9 @@ import (
 // This file runs writes at the leader. A write takes effect there at once, for all of its keys, and returns once the
 // other members have it.
 //
-// A paused node can wake up with an old attempt in its socket. So a write is *stale*, and is not applied, if its client's
-// epoch is from before the term, before an invalidation of one of its keys, or before a forgotten result. Only a client
-// that is still waiting for the write sends it again.
+// A paused node can wake up with an old attempt in its socket. So a write is *stale*, and is not applied, if its
+// client's epoch is from before the term, an invalidation of one of its keys, or a forgotten result. Only a client that
+// is still waiting for the write sends it again.
 
 // serveWrite serves writeMethod.
 func (s *Service) serveWrite(ctx context.Context, c writeCall) (PutReply, error) {

@@ -92,7 +92,8 @@ func TestOperatorSeesLeaderAndBackup(t *testing.T) {
 	if roles := status.Cache.Of("n1") + status.Cache.Of("n2"); roles != "leaderbackup" && roles != "backupleader" {
 		t.Errorf("GET /v1/cluster has %+v, want a leader and a backup", status.Cache)
 	}
-	if page := s.page("GET /nodes"); !strings.Contains(page, "<dd>leader</dd>") || !strings.Contains(page, "<dd>backup</dd>") {
+	page := s.page("GET /nodes")
+	if !strings.Contains(page, "<dd>leader</dd>") || !strings.Contains(page, "<dd>backup</dd>") {
 		t.Errorf("the Nodes page = %s, want both roles", page)
 	}
 	const copies = "klatch_application_cache_copies 2"
@@ -139,7 +140,8 @@ func TestCachedValuesTravelUnencoded(t *testing.T) {
 	o.api(put(`"length":2,"value":"MQ=="`, "abcde"), 400, nil)
 	o.api(put(`"length":2`, "\n\xff\x00yz"), 200, nil)
 
-	get := fmt.Sprintf(`%sget {%s,"version":2,"keys":[%q,%q,%q]}`, cacheAPI, header, other, strings.Repeat("m", 22), teaKey)
+	get := fmt.Sprintf(`%sget {%s,"version":2,"keys":[%q,%q,%q]}`,
+		cacheAPI, header, other, strings.Repeat("m", 22), teaKey)
 	w := o.send(get, 200, valuesType)
 	want := regexp.MustCompile(`^\{"items":\[\{"status":"hit","length":3,.*"load".*"length":2,.*\}$`)
 	line, values, _ := strings.Cut(w.Body.String(), "\n")
