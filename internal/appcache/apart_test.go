@@ -55,6 +55,10 @@ func TestNodesApartKeepLoadsAndInvalidationsExact(t *testing.T) {
 		c.begin(0).want(key, "first")
 		second.write(afterMiss, key, "second", "stored")
 		c.begin(0).wantMiss(key)
+		late := putOf(first.Header, afterMiss, itemOf(key, "abandoned"))
+		if reply, err := first.node.Put(t.Context(), tenant, late); err != nil || reply.Items[0].Status != Stale {
+			t.Errorf("a set from before the other's = %+v, %v, want it to be stale", reply, err)
+		}
 		c.begin(1).write(Delete, key, "", "deleted")
 		first.write(afterMiss, key, "old", "dropped")
 	})

@@ -404,6 +404,36 @@ func TestRollbackDoesNotReviveARemovedLeader(t *testing.T) {
 	})
 }
 
+// The former leader has lost the store, and learns nothing of the takeover.
+func TestMemberRefusesItsFormerLeader(t *testing.T) {
+	onCluster(t, func(_ *testing.T, c *testCluster, key string) {
+		defer c.cutStore(c.nodes[0])()
+		r := c.nodes[1].currentRoster()
+		next := r.without(r.Members[0])
+		next.Waits = true
+		c.nodes[1].propose(c.t.Context(), r, next)
+		c.begin(1).write(Set, key, "new", "stored")
+		c.nodes[0].wantUnavailable("after the takeover")
+	})
+}
+
+// The next backup's copy has no trace of the write, whose result has expired.
+func TestLateAttemptIsStaleAtALaterLeader(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *testCluster, key string) {
+		c.begin(0).write(Set, key, "0", "stored")
+		r := c.begin(2)
+		incr := putOf(r.Header, Incr, itemOf(key, "1"))
+		r.send(incr)
+		time.Sleep(2 * resultLifetime)
+		c.nodes[0].leave()
+		c.nodes[1].leave()
+		if _, err := r.node.Put(t.Context(), tenant, incr); err != nil {
+			t.Error(err)
+		}
+		c.begin(2).want(key, "1")
+	})
+}
+
 func TestLeaderReservesMoreEpochs(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *testCluster, key string) {
 		leader := c.nodes[0]
