@@ -91,6 +91,7 @@ var incidents = map[string]func(c *testCluster){
 		c.nodes[0].leave()
 		restore()
 		during(time.Second, c.reportRollback)
+		c.join()
 	},
 	"roster is corrupt": func(c *testCluster) {
 		_, err := c.store.Put(c.t.Context(), rosterKey, []byte("{"), store.PutOptions{TTL: store.Forever})
@@ -358,8 +359,9 @@ func TestMemberThatWasRemovedMeanwhileForgetsItsLog(t *testing.T) {
 		c.nodes[0].propose(t.Context(), r, r.with(node.opts.Self))
 		resume()
 		time.Sleep(6 * tickEvery)
-		if got, ok := node.CarriedCheck(tenant, before); ok {
-			t.Errorf("CarriedCheck = %+v, want none without the leader's log", got)
+		got, err := node.Check(t.Context(), tenant, CheckRequest{Position: before, Application: "shop"})
+		if err == nil {
+			t.Errorf("Check = %+v, want none without the leader's log", got)
 		}
 	})
 }
