@@ -46,6 +46,7 @@ func TestCacheKeepsWrittenValues(t *testing.T) {
 		})
 		cluster = cacheclient.Without(cluster, leader)
 	}
+	cluster[0].Kill() // an orderly stop fails if there are more values than the last node may save
 }
 
 // TestCacheWritesMakeNoCallToCouchbase counts what the server receives while a client writes. The nodes also call it
