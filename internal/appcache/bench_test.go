@@ -4,6 +4,7 @@ package appcache
 
 import (
 	"fmt"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -37,4 +38,20 @@ func cpuTime(b *testing.B) time.Duration {
 		b.Fatal(err)
 	}
 	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+}
+
+// BenchmarkCopy reports the CPU time that the leader and a new backup need together for each value.
+func BenchmarkCopy(b *testing.B) {
+	const values = 200_000
+	c := newCluster(b, 1, 2<<30)
+	for r, i := c.begin(0), 0; i < values; i++ {
+		r.fill(keyScope(i), strings.Repeat("x", 100))
+	}
+	before := cpuTime(b)
+	for b.Loop() {
+		backup := c.join()
+		c.settle()
+		backup.leave()
+	}
+	b.ReportMetric(float64((cpuTime(b)-before).Nanoseconds())/float64(b.N*values), "CPU-ns/value")
 }

@@ -68,12 +68,6 @@ func (r *replica) apply(c change, now time.Time) {
 	}
 }
 
-func (r *replica) removeTenant(tenant string) {
-	r.log.removeTenant(tenant)
-	r.values.removeTenant(tenant)
-	delete(r.results.minEpochs, tenant)
-}
-
 // maxPageBytes limits a page of a copy, so that the writes that share its batch do not wait for long.
 const maxPageBytes = 128 << 10
 
@@ -85,14 +79,14 @@ func (r *replica) copyPages(yield func([]change) bool) {
 			return
 		}
 	}
-	r.valuePages((*value).isReplicated)(yield)
+	r.valuePages((*value).isReplicated, time.Now)(yield)
 }
 
-// valuePages yields the selected values, as copyPages does.
-func (r *replica) valuePages(isSelected func(*value) bool) iter.Seq[[]change] {
+// valuePages yields the selected values, as copyPages does. The TTLs of a page count from what clock returns.
+func (r *replica) valuePages(isSelected func(*value) bool, clock func() time.Time) iter.Seq[[]change] {
 	return func(yield func([]change) bool) {
 		var page []change
-		size, now, indexes := 0, time.Now(), map[*group]int{}
+		size, now, indexes := 0, clock(), map[*group]int{}
 		for e := range r.values.all {
 			size += scopeLength // so that a page without any value does not take longer
 			if cache := e.groups[0]; e.isValid(now) && isSelected(&e.value) {
@@ -108,7 +102,7 @@ func (r *replica) valuePages(isSelected func(*value) bool) iter.Seq[[]change] {
 				if !yield(page) {
 					return
 				}
-				page, size, now = nil, 0, time.Now()
+				page, size, now = nil, 0, clock()
 				clear(indexes)
 			}
 		}

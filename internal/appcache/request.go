@@ -9,8 +9,6 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
-
-	"klatch/internal/purge"
 )
 
 // The limits of a request.
@@ -101,10 +99,6 @@ type InvalidateRequest struct {
 	Scopes []string `json:"scopes"`
 	// Caches has the scope of each cache that Scopes belong to. Clients of release 0.4 send it, and it has no effect.
 	Caches []string `json:"caches"`
-}
-
-func (r InvalidateRequest) validate() error {
-	return validateScopes("scopes", r.Scopes, 1, purge.MaxScopes)
 }
 
 // Header is the common part of a get, a fill and a put.

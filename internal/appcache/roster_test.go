@@ -325,6 +325,7 @@ func TestWriteWaitsOutTheLeaseOfARemovedMember(t *testing.T) {
 func TestHalfSentWriteIsCompletedOrSuperseded(t *testing.T) {
 	for _, deaf := range []int{1, 2} {
 		onCluster(t, func(t *testing.T, c *testCluster, key string) {
+			c.invalidate(0, teaTag)
 			other, r := keyScope("other"), c.begin(2)
 			heal := c.cut(link{c.nodes[0], c.nodes[deaf]})
 			set := putOf(r.Header, Set, itemOf(key, "new"))

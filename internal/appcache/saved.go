@@ -1,11 +1,12 @@
 package appcache
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"slices"
+	"io"
 	"time"
 
 	"github.com/vmihailenco/msgpack/v5"
@@ -18,13 +19,17 @@ import (
 // refers to them. The next founder replaces that roster before it serves anything. So the values are used at most once,
 // and a later crash cannot bring back a code that has been spent.
 
-// partBytes is the size of one record, which every store accepts.
-const partBytes = 256 << 10
+const (
+	// partBytes is the size of one record, which every store accepts.
+	partBytes = 256 << 10
+	// saveTime is how long the last node adds values. The other nodes of an embedded store stay for leaveTimeout.
+	saveTime = 10 * time.Second
+)
 
-// savedAt refers to the records of a snapshot.
+// savedAt refers to the records of a snapshot. Together, they have the snapshot, and then each page of its changes.
 type savedAt struct {
 	Parts int    `json:"parts"`
-	Sum   string `json:"sum"` // SHA-256 of the encoded snapshot
+	Sum   []byte `json:"sum"` // SHA-256
 }
 
 // snapshot is what the last node saves.
@@ -32,7 +37,7 @@ type snapshot struct {
 	Lineage string
 	At      time.Time // the TTLs count from then
 	Tenants map[string]*savedTenant
-	Changes []change
+	changes []change
 }
 
 type savedTenant struct {
@@ -44,13 +49,17 @@ type savedTenant struct {
 
 // save stores the values of a frozen leader, and then ends its roster.
 func (s *Service) save(ctx context.Context, base roster) {
-	limit, next := s.opts.SaveBytes(ctx), base.ended()
+	next, saved := base.ended(), snapshot{Lineage: base.Lineage, At: time.Now(), Tenants: map[string]*savedTenant{}}
 	s.mu.Lock()
-	saved, omitted := takeSnapshot(&s.replica, limit)
+	for tenant, t := range s.replica.log.tenants {
+		saved.Tenants[tenant] = &savedTenant{LastPurge: t.epoch}
+	}
 	s.mu.Unlock()
-	var err error
-	if len(saved.Tenants) > 0 {
-		next.Saved, err = s.writeSnapshot(ctx, saved)
+	at, omitted, err := s.writeSnapshot(ctx, saved)
+	if err != nil {
+		s.deleteParts(ctx, at.Parts) // the sessions may need the room
+	} else if at.Parts > 0 {
+		next.Saved = &at
 	}
 	s.mu.Lock()
 	s.stopErr = nil
@@ -59,7 +68,7 @@ func (s *Service) save(ctx context.Context, base roster) {
 	} else if err != nil && s.replica.values.hasWritten() {
 		s.stopErr = err
 	} else if omitted > 0 {
-		s.stopErr = fmt.Errorf("%d of them exceed the %d KiB that the last node may save", omitted, limit>>10)
+		s.stopErr = fmt.Errorf("the last node had no room or time to save %d of them in the store", omitted)
 	}
 	s.mu.Unlock()
 	if err == nil || errors.Is(err, store.ErrFull) {
@@ -67,53 +76,54 @@ func (s *Service) save(ctx context.Context, base roster) {
 	}
 }
 
-// takeSnapshot returns as many values as fit into limit bytes, the small written ones first. It also returns the number
-// of written values that do not fit.
-func takeSnapshot(r *replica, limit int) (saved snapshot, omitted int) {
-	saved = snapshot{Lineage: r.log.lineage, At: time.Now(), Tenants: map[string]*savedTenant{}}
-	for tenant, t := range r.log.tenants {
-		saved.Tenants[tenant] = &savedTenant{LastPurge: t.epoch}
+// writeSnapshot saves as many values as it may, the small written ones first. It counts the written ones it omits.
+func (s *Service) writeSnapshot(ctx context.Context, saved snapshot) (at savedAt, omitted int, err error) {
+	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
+	defer cancel()
+	for tenant, t := range saved.Tenants {
+		if t.StoredEpoch, err = s.opts.Purges.Current(ctx, purgeSpace(tenant)); err != nil {
+			return at, 0, err
+		}
 	}
+	var unwritten bytes.Buffer
+	room, sum := s.opts.SaveBytes(ctx), sha256.New()
+	encoder := msgpack.NewEncoder(io.MultiWriter(&unwritten, sum))
+	flush := func(minBytes int) {
+		for ; err == nil && unwritten.Len() >= minBytes && len(saved.Tenants) > 0; at.Parts++ {
+			opts := store.PutOptions{CAS: store.Any, TTL: maxTTL}
+			_, err = s.opts.Store.Put(ctx, partKey(at.Parts), unwritten.Next(partBytes), opts)
+		}
+	}
+	err = encoder.Encode(saved)
+	s.mu.Lock()
 	for _, wanted := range []class{smallClass, largeClass, loadClass} {
 		fits := func(v *value) bool {
 			if v.class() != wanted || !v.isReplicated() {
 				return false
 			}
-			limit -= v.encodedSize()
-			if limit < 0 && wanted != loadClass {
+			room -= v.encodedSize()
+			if room < 0 && wanted != loadClass {
 				omitted++
 			}
-			return limit >= 0
+			return room >= 0
 		}
-		for page := range r.valuePages(fits) {
-			saved.Changes = append(saved.Changes, page...)
+		for page := range s.replica.valuePages(fits, func() time.Time { return saved.At }) {
+			s.progressed = time.Now()
+			s.mu.Unlock()
+			if len(page) > 0 && err == nil {
+				err = encoder.Encode(page)
+			}
+			flush(partBytes)
+			if time.Since(saved.At) > saveTime {
+				room = -1
+			}
+			s.mu.Lock()
 		}
 	}
-	return saved, omitted
-}
-
-func (s *Service) writeSnapshot(ctx context.Context, saved snapshot) (_ *savedAt, err error) {
-	for tenant, t := range saved.Tenants {
-		if t.StoredEpoch, err = s.opts.Purges.Current(ctx, purgeSpace(tenant)); err != nil {
-			return nil, err
-		}
-	}
-	encoded, _ := msgpack.Marshal(saved) // never fails
-	at := &savedAt{Sum: checksum(encoded)}
-	for part := range slices.Chunk(encoded, partBytes) {
-		writing, cancel := context.WithTimeout(ctx, leaveTimeout)
-		_, err := s.opts.Store.Put(writing, partKey(at.Parts), part, store.PutOptions{CAS: store.Any, TTL: maxTTL})
-		cancel()
-		if err != nil {
-			s.deleteParts(ctx, at.Parts) // the sessions may need the room
-			return nil, fmt.Errorf("save the application caches: %w", err)
-		}
-		at.Parts++
-		s.mu.Lock()
-		s.progressed = time.Now()
-		s.mu.Unlock()
-	}
-	return at, nil
+	s.mu.Unlock()
+	flush(1)
+	at.Sum = sum.Sum(nil)
+	return at, omitted, err
 }
 
 // found proposes next, which begins a lineage, with the values that base refers to.
@@ -145,7 +155,15 @@ func (s *Service) readSnapshot(ctx context.Context, at savedAt) (saved snapshot,
 		}
 		encoded = append(encoded, record.Value...)
 	}
-	if checksum(encoded) != at.Sum || msgpack.Unmarshal(encoded, &saved) != nil {
+	sum, unread := sha256.Sum256(encoded), bytes.NewReader(encoded)
+	decoder := msgpack.NewDecoder(unread)
+	isWhole := bytes.Equal(sum[:], at.Sum) && decoder.Decode(&saved) == nil
+	for isWhole && unread.Len() > 0 {
+		var page []change
+		isWhole = decoder.Decode(&page) == nil
+		saved.changes = append(saved.changes, page...)
+	}
+	if !isWhole {
 		return snapshot{}, nil
 	}
 	for tenant, t := range saved.Tenants {
@@ -169,7 +187,7 @@ func (saved snapshot) applyTo(r *replica, now time.Time) {
 		r.apply(change{Tenant: tenant, Epoch: t.LastPurge, Floor: t.LastPurge}, now)
 	}
 	savedAt := now.Add(-max(now.Sub(saved.At), 0))
-	for _, c := range saved.Changes {
+	for _, c := range saved.changes {
 		if saved.Tenants[c.Tenant] != nil {
 			r.apply(c, savedAt)
 		}
@@ -189,5 +207,3 @@ func (s *Service) deleteParts(ctx context.Context, parts int) {
 }
 
 func partKey(part int) proto.Key { return proto.SavedCacheKey(proto.DefaultTenant, part) }
-
-func checksum(encoded []byte) string { return fmt.Sprintf("%x", sha256.Sum256(encoded)) }

@@ -108,7 +108,7 @@ func TestLastNodeSavesSmallWrittenValuesFirst(t *testing.T) {
 			r.write(Set, keyScope(i), "code", "stored")
 		}
 		before := c.store.Bytes()
-		if err := c.nodes[0].tryLeave(); err == nil || !strings.Contains(err.Error(), "100 KiB") {
+		if err := c.nodes[0].tryLeave(); err == nil || !strings.Contains(err.Error(), "no room") {
 			t.Errorf("Leave = %v, want it to report the values that do not fit", err)
 		}
 		if written := c.store.Bytes() - before; written > 110<<10 {
@@ -118,6 +118,31 @@ func TestLastNodeSavesSmallWrittenValuesFirst(t *testing.T) {
 		for i := range 200 {
 			r.want(keyScope(i), "code")
 		}
+	})
+}
+
+func TestLastNodeSavesWhatASlowStoreTakesInTime(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *testCluster, key string) {
+		r := c.begin(0)
+		for i := range 100 {
+			r.write(Set, keyScope(i), strings.Repeat("x", 100<<10), "stored")
+		}
+		r.write(Set, key, "code", "stored")
+		c.store.Inject(fake.Put, fake.Delay(time.Second))
+		began := time.Now()
+		c.nodes[1].BeginLeave()
+		c.nodes[2].BeginLeave()
+		time.Sleep(heartbeatEvery)
+		together(c.nodes[1].leave, c.nodes[2].leave, func() {
+			if err := c.nodes[0].tryLeave(); err == nil || !strings.Contains(err.Error(), "or time") {
+				t.Errorf("Leave = %v, want it to report the values that it has omitted", err)
+			}
+		})
+		if took := time.Since(began); took > leaveTimeout {
+			t.Errorf("the stop has taken %v, want at most %v", took, leaveTimeout)
+		}
+		c.store.Inject(fake.Put, nil)
+		c.join().begin().want(key, "code")
 	})
 }
 

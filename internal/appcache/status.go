@@ -19,7 +19,6 @@ var (
 	errNoGossip  = errors.New("this node has --gossip off, so it cannot reach their leader: turn gossip on")
 	errNoStore   = errors.New("their members cannot change without the store: restore the connection to it")
 	errNoMembers = errors.New("this node cannot reach a working leader: restore the connections between the nodes")
-	errStopped   = errors.New("the node is shutting down")
 )
 
 // Role is a node's part in the application caches.
@@ -60,9 +59,7 @@ func (s *Service) Status() (role Role, holders []string) {
 func (s *Service) obstacle() error {
 	r := s.roster
 	switch {
-	case s.stopped:
-		return errStopped
-	case (!s.opts.Serves || s.phase == stopping) && r.Holders == 0 && !r.Apart: // it will not found a lineage
+	case s.stopped, (!s.opts.Serves || s.phase == stopping) && r.Holders == 0 && !r.Apart: // it will found no lineage
 		return errNoLeader
 	case s.hasOldNodes():
 		return errOldNodes

@@ -279,6 +279,10 @@ func (n *Node) drain(waitForBalancers bool) error {
 		case <-n.leaving: // a second leave request skips the grace period
 		}
 	}
+	slow := time.AfterFunc(time.Second, func() {
+		n.logger.Info("waiting until the application caches' values are safe at another node, or in the store")
+	})
+	defer slow.Stop()
 	return n.appCaches.Leave()
 }
 
