@@ -105,6 +105,10 @@ func (g *stage) runAny(name string, seed uint64, lossy bool, events func(*stage)
 	for client := range registerReaders + registerWriters {
 		randoms = append(randoms, rand.New(rand.NewPCG(seed, uint64(client+1))))
 	}
+	defer func() { // also if events has ended the test, because a breach may be the cause
+		counts = g.check(g.t, lossy)
+		g.t.Logf("%s: %.0f s, %d held keys, %v", name, g.now().Seconds(), len(g.heldKeys()), counts)
+	}()
 	g.note("stage: " + name)
 	g.onEach(g.lasting, opSet)
 	loadgen.Workload{Clients: len(randoms), Pause: 20 * time.Millisecond, Do: func(client, _ int) {
@@ -114,10 +118,7 @@ func (g *stage) runAny(name string, seed uint64, lossy bool, events func(*stage)
 	kept := slices.Concat(g.lasting, g.heldKeys())
 	g.onEach(kept, opRead)
 	g.onEach(kept, opDelete) // asks the leader, even if the servers have the value
-
-	counts = g.check(g.t, lossy)
-	g.t.Logf("%s: %.0f s, %d held keys, %v", name, g.now().Seconds(), len(g.heldKeys()), counts)
-	return counts
+	return                   // with the counts of the deferred check
 }
 
 // note logs an event with the time that a trace would give it.
