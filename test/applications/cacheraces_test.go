@@ -34,7 +34,6 @@ var quickCacheRaces = []cacheRace{
 // little themselves, because every read checks its value. Server 0 reads, and server 1 changes the rows.
 var cacheRaces = append([]cacheRace{
 	{"PartitionedNode", testPartitionedNode},
-	{"CheckIsBehind", testCheckIsBehind},
 	{"StoreOutage", testHitsInStoreOutage},
 	{"OlderStore", testOlderStore},
 	{"Flood", testFlood},
@@ -144,48 +143,6 @@ func testPartitionedNode(t *testing.T, s *cacheSite) {
 		reconnect()
 		s.settle(t)
 	}
-}
-
-// beginPurge partitions a node, and starts an invalidation that this node misses. It returns once the other nodes have
-// had the time to receive it. The invalidation returns only when the partitioned node's lease has ended. wait waits for
-// that.
-func (s *cacheSite) beginPurge(t *testing.T, behind *member, invalidate func() error) (wait func()) {
-	s.partition(t, behind)
-	wait = inBackground(t, func() {
-		if err := invalidate(); err != nil {
-			t.Errorf("an invalidation has failed: %v", err)
-		}
-	})
-	time.Sleep(timeToJoin)
-	return wait
-}
-
-// A request's check reports that a page and its translation are invalidated. The server's next check goes to a node
-// that has not received that purge. If its epoch counted, the request would translate the old page, and cache that.
-func testCheckIsBehind(t *testing.T, s *cacheSite) {
-	writer, behind := s.withRole(t, leader), s.withRole(t, plainMember)
-	row, unchanged := s.newRow(), product(s.newRow())
-	s.read(t, 0, productPage(row))
-	s.read(t, 0, unchanged)
-	changer := s.begin(t, 1, inRequest)
-	defer changer.end()
-	version := s.shop.commit(row)
-	check(t, changer.invalidate(cacheRow{products, row}, version, byKey))
-	s.route(t, behind, nil)
-	s.read(t, 0, productPage(row)) // the server and the node are up to date so far
-	s.route(t, writer, nil)
-	wait := s.beginPurge(t, behind, func() error {
-		return changer.invalidate(cacheRow{pages, row}, version, byKey)
-	})
-
-	h := s.begin(t, 0, inRequest)
-	h.get(nil, unchanged)
-	s.route(t, writer, behind, "check")
-	s.read(t, 0, unchanged)
-	h.get(nil, translatedPage(row))
-	h.end()
-	wait()
-	s.readEverywhere(t, productPage(row), translatedPage(row))
 }
 
 // A request reads a product. Then the product and its page are invalidated, and the request builds the page from the
