@@ -54,14 +54,15 @@ func defaultMemory(machine, limit uint64) uint64 {
 
 // RuntimeMemory returns the bytes that the Go runtime may use in a process that runs only this node, for a machine and
 // a cgroup limit, each of which is zero if unknown. It leaves an eighth for what the runtime does not count: the
-// program's code and SQLite's pages.
+// program's code and SQLite's pages. If that is too little for them, it leaves more, as far as the fixed costs allow.
 func (c *Config) RuntimeMemory(machine, limit uint64) uint64 {
-	memory := c.Memory
+	const uncountedBytes = 48 << 20
+	memory := c.Memory - max(c.Memory/8, min(uncountedBytes, c.Memory-min(c.Memory, minUnshared)))
 	if c.Peered() {
 		// With more than the default, a small container would have to page out the program's code.
-		memory = max(memory, min(minEmbeddedMemory, defaultMemory(machine, limit)))
+		return max(memory, min(minEmbeddedMemory, defaultMemory(machine, limit))/8*7)
 	}
-	return memory - memory/8
+	return memory
 }
 
 // divideMemory derives the sizes of the caches and budgets from the memory setting. The near cache gets what the

@@ -62,6 +62,7 @@ func TestRuntimeMemory(t *testing.T) {
 		memory, machine, limit, want uint64 // MiB
 	}{
 		{"small node on another store", "sqlite:db", 64, 8192, 0, 56},
+		{"an eighth is less than the code", "sqlite:db", 256, 8192, 0, 208},
 		{"small node", "cluster:db", 64, 8192, 0, 224},
 		{"small node in a large container", "cluster:db", 64, 8192, 2048, 224},
 		{"small container", "cluster:db", 96, 8192, 128, 84},

@@ -176,23 +176,6 @@ describe("the read of a session", { timeout: 60_000 }, () => {
     assert.equal((await slow).body, "newest");
   });
 
-  test("is not asked for a check while an invalidation is unstored", async (t) => {
-    const { site, cache, page } = await startShop(t);
-    site.hold = (call, response) => {
-      if (!call.line.endsWith("/check")) return;
-      response.body = JSON.stringify({ ...JSON.parse(response.body), unstored: ["x".repeat(22)] });
-    };
-    await cache.get("k", never);
-    site.hold = () => {};
-    await page();
-    await page();
-    const reads = site.calls.filter(({ line }) => line === READ);
-    assert.deepEqual(
-      reads.map(({ headers }) => HEADER in headers),
-      [false, true],
-    );
-  });
-
   test("leaves the report of the hits to a check in the background", async (t) => {
     const { site, page, lines, tick } = await startShop(t);
     await page();

@@ -94,15 +94,15 @@ test("with all nodes frozen, reads and sets after a miss neither fail nor wait l
   await Promise.all(servers.map(visit));
 });
 
-test("with one of three nodes frozen, a set after a miss leaves no old value", async (t) => {
+test("with the leader frozen, a set after a miss leaves no old value", async (t) => {
   const nodes = await startCluster(t);
-  const [writer, reader] = [startServer(t, [nodes[0]]), startServer(t, [nodes[1]])];
+  const [writer, reader] = [startServer(t, [nodes[1]]), startServer(t, [nodes[2]])];
   await writer.cache.get("first");
   const readAll = (row) => Promise.all(KEYS.map((key) => reader.caches.job(() => reader.cache.get(key, () => row))));
   await readAll("old");
-  nodes[2].child.kill("SIGSTOP");
+  nodes[0].child.kill("SIGSTOP");
 
-  // The frozen node's keys are misses for the writer, although the reader still has their old values.
+  // The keys are misses for the writer, although the reader still has their old values.
   async function change(key) {
     const value = await writer.cache.get(key);
     await writer.cache.set(key, "new");
@@ -116,6 +116,6 @@ test("with one of three nodes frozen, a set after a miss leaves no old value", a
     results.map(({ next }) => next),
     want,
   );
-  nodes[2].child.kill("SIGCONT");
+  nodes[0].child.kill("SIGCONT");
   assert.deepEqual(await readAll("new"), want);
 });

@@ -458,16 +458,6 @@ describe("under Promise.all", { timeout: 120_000 }, () => {
     assert.ok(many < 15 * few, `200 tags have made ${few} promises, and 2,000 have made ${many}`);
   });
 
-  test("an invalidation names its caches", async (t) => {
-    const p = await startProcess(t, node);
-    const bodies = [];
-    p.delay = (operation, body) => bodies.push(body);
-    const other = p.caches.create("other");
-    await Promise.all([p.cache.invalidate(1, 2), other.invalidateTag("tag")]);
-    await Promise.all([p.cache.invalidateAll(), other.invalidateAll()]);
-    assert.deepEqual(bodies[0].caches, bodies[1].scopes);
-  });
-
   test("the last of many invalidations reaches another process", async (t) => {
     const [a, b] = await startTwo(t);
     await b.cache.get(KEYS.at(-1), () => "old");

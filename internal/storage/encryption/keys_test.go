@@ -55,6 +55,12 @@ func TestDecryptRequiresMatchingKeyAndRecord(t *testing.T) {
 	}
 }
 
+func TestSavedCachesAreEncrypted(t *testing.T) {
+	if stored := newKeys(t).Encrypt(proto.SavedCacheKey(cart.Tenant, 0), tea); bytes.Contains(stored, tea) {
+		t.Errorf("Encrypt = %q, want a ciphertext", stored)
+	}
+}
+
 func TestParseErrorOmitsInput(t *testing.T) {
 	for _, text := range []string{"", "# hunter2", "none\nhunter2"} {
 		if _, err := Parse([]byte(text)); err == nil || strings.Contains(err.Error(), "hunter2") {

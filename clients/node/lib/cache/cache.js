@@ -367,7 +367,7 @@ class Cache {
     if (text === undefined) return undefined;
     const { tags = [], purges, epoch = 0, ttlMs } = item;
     const scopes = [...keyScopes, ...tags];
-    if (this.#invalidations.haveFailed(scopes) || this.#checks.purges.isUnstored(scopes)) return undefined;
+    if (this.#invalidations.haveFailed(scopes)) return undefined;
     return new Entry(text, scopes, item.private ? undefined : purges, epoch, Math.min(ttlMs, this.#ttlMs));
   }
 

@@ -289,7 +289,6 @@ class Checks {
     const purges = reply.reset ? new Purges() : this.purges;
     if (!purges || !Number.isSafeInteger(reply.epoch)) throw new Error("the response to a check is malformed");
     purges.apply(reply);
-    purges.setUnstored(reply.unstored);
     this.purges = purges;
     const life = COVER_FACTOR * (performance.now() - check.sentAt);
     const coversUntil = check.sentAt + Math.min(Math.max(life, MIN_COVER_MS), MAX_COVER_MS);

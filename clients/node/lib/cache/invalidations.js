@@ -14,10 +14,10 @@ class Invalidations {
   #client;
   #application;
   #checks;
-  #failed = new Map(); // for each scope, an object that identifies its last failure, with the scope of its cache
+  #failed = new Map(); // for each scope, a symbol that stands for its last failure
   #timer; // set from the first failure until all retries have succeeded
   #closed = false;
-  #batches = new Batches({ calls: MAX_CALLS, items: MAX_SCOPES }, (_, items) => this.#call(items));
+  #batches = new Batches({ calls: MAX_CALLS, items: MAX_SCOPES }, (_, scopes) => this.#call(scopes));
 
   /** Without a `client`, all invalidations succeed. */
   constructor(client, application, checks) {
@@ -34,10 +34,7 @@ class Invalidations {
   /** Invalidates scopes of the cache whose own scope is `all`. It throws if that fails. */
   async invalidate(scopes, all) {
     try {
-      await this.#batches.add(
-        null,
-        scopes.map((scope) => [scope, { all }]),
-      );
+      await this.#batches.add(null, scopes);
     } catch (error) {
       this.retryLater(scopes, all);
       throw error;
@@ -47,7 +44,7 @@ class Invalidations {
   /** Uses no value with these scopes until they have been invalidated in the background. */
   retryLater(scopes, all) {
     if (!this.#client) return;
-    const failure = { all };
+    const failure = Symbol("failure");
     for (const scope of this.#failed.size + scopes.length > MAX_FAILED ? [all] : scopes) {
       this.#failed.set(scope, failure);
     }
@@ -64,9 +61,8 @@ class Invalidations {
     );
   }
 
-  /** Each item is a pair, like an entry of #failed. */
-  async #call(items) {
-    const body = { scopes: items.map(([scope]) => scope), caches: [...new Set(items.map(([, { all }]) => all))] };
+  async #call(scopes) {
+    const body = { scopes };
     const options = { body, affinity: this.#application, write: false, slack: SETTLE_MS, carrier: this.#checks };
     let response;
     try {
@@ -88,7 +84,8 @@ class Invalidations {
     try {
       while (this.#failed.size > 0 && !this.#closed) {
         const batch = [...this.#failed].slice(0, MAX_SCOPES);
-        await this.#batches.add(null, batch);
+        const scopes = batch.map(([scope]) => scope);
+        await this.#batches.add(null, scopes);
         // A scope that has failed again meanwhile stays, because the data may have changed after this retry.
         for (const [scope, failure] of batch) if (this.#failed.get(scope) === failure) this.#failed.delete(scope);
       }

@@ -14,15 +14,9 @@ const HEADER = /^\d{1,15} [!-~]+( [\w-]+=\d{1,15})*$/;
 class Purges {
   source; // lets a node verify that the epoch belongs to its store
   epoch;
-  #header;
+  header; // for a carried check; undefined if only a call of `check` will do
   #floor = 0; // generations up to this epoch are unknown or forgotten
   #generations = new Map(); // by scope, roughly the oldest first
-  #unstored = new Set(); // the scopes whose invalidation has failed, and so has no generation yet
-
-  /** The request's header for a carried check, or undefined if only a call of `check` will do. */
-  get header() {
-    return this.#unstored.size === 0 ? this.#header : undefined;
-  }
 
   /** Applies a reply. One that a later reply has overtaken has nothing new, and must not move the position back. */
   apply({ source, epoch, reset, everything, purged = {} }) {
@@ -31,7 +25,7 @@ class Purges {
     if (epoch !== this.epoch || source !== this.source) {
       this.source = source;
       this.epoch = epoch;
-      this.#header = SOURCE.test(source) ? `${epoch} ${source}` : undefined;
+      this.header = SOURCE.test(source) ? `${epoch} ${source}` : undefined;
     }
     for (const scope in purged) {
       this.#generations.delete(scope);
@@ -40,22 +34,12 @@ class Purges {
     if (this.#generations.size > MAX_GENERATIONS) this.#forgetOldest();
   }
 
-  setUnstored(scopes = []) {
-    if (scopes.length > 0 || this.#unstored.size > 0) this.#unstored = new Set(scopes);
-  }
-
-  /** Reports whether one of the scopes has an invalidation that has failed, so that no value of it may be used. */
-  isUnstored(scopes) {
-    return this.#unstored.size > 0 && scopes.some((scope) => this.#unstored.has(scope));
-  }
-
   /**
    * Reports whether an entry has survived all known invalidations. If so, it raises the entry's epoch, so that an entry
    * in use outlives the forgetting of old generations.
    */
   advance(entry) {
     if (entry.purges !== this || entry.epoch < this.#floor) return false;
-    if (this.isUnstored(entry.scopes)) return false;
     if (entry.epoch >= this.epoch) return true;
     if (entry.scopes.some((scope) => this.#generations.get(scope) > entry.epoch)) return false;
     entry.epoch = this.epoch;

@@ -62,11 +62,6 @@ class Application:
             self._client.checker = self.checks
         return wire.unpack(response.body) if operation == "get" else response.fields()
 
-    def is_blocked(self, entry: Entry) -> bool:
-        """Report whether an invalidation of an entry has failed, so that even its owner may have an old value."""
-        with self.lock:
-            return self.checks.purges.is_unstored(entry) or self.invalidations.have_failed(entry.scopes)
-
     def is_valid(self, entry: Entry) -> bool:
         """Report whether an entry has survived all invalidations that this process knows of."""
         with self.lock:

@@ -243,7 +243,7 @@ class Checks:
 
     def _apply(self, response: dict[str, Any], check: Check) -> None:
         purges = Purges() if response.get("reset") else self.purges
-        purges.apply(response, frozenset(response.get("unstored", ())))
+        purges.apply(response)
         self.purges = purges
         check.purges = purges
         check.epoch = response["epoch"]

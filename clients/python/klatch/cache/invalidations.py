@@ -3,7 +3,7 @@
 import atexit
 import itertools
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Sequence
 
 from ..client.cluster import logger
 from ..client.errors import KlatchError
@@ -28,8 +28,7 @@ class Invalidations:
         self._checks = checks
         self._lane = Lane(self._invalidate, MAX_SCOPES)
         self._pacer = Pacer(self._lane, MAX_SCOPES)
-        # For each scope, a list with the scope of its cache. Each failure has a new list.
-        self._failed: dict[str, list[str]] = {}
+        self._failed: dict[str, object] = {}  # for each scope, an object that stands for its last failure
         self._retrying = False
 
     @property
@@ -47,7 +46,7 @@ class Invalidations:
         Return a check from after the invalidation, if its call has carried one.
         """
         try:
-            return self._call(dict.fromkeys(scopes, whole_cache))
+            return self._call(scopes)
         except BaseException:  # also a cancellation, since the data has changed all the same
             self._fail(scopes, whole_cache)
             raise
@@ -55,7 +54,7 @@ class Invalidations:
     async def invalidate_in_turn(self, scopes: Sequence[str], whole_cache: str) -> Carried | None:
         """Like invalidate, on an event loop. A flood of these takes less time and memory than a greenlet for each."""
         try:
-            cohort = self._pacer.join(dict.fromkeys(scopes, whole_cache))
+            cohort = self._pacer.join(dict.fromkeys(scopes))
             await cohort.admitted.wait()
             for batch in cohort.batches:
                 await batch.wait()
@@ -77,7 +76,7 @@ class Invalidations:
         with self._lock:
             if len(self._failed) + len(scopes) > MAX_FAILED:
                 scopes = [whole_cache]
-            self._failed |= dict.fromkeys(scopes, [whole_cache])
+            self._failed |= dict.fromkeys(scopes, object())
             if self._retrying:
                 return
             self._retrying = True
@@ -93,9 +92,8 @@ class Invalidations:
         text = "klatch: %d failed invalidations may be lost, so other servers may keep the old values"
         logger.warning(text, len(self._failed))
 
-    def _call(self, caches: Mapping[str, str]) -> Carried | None:
-        """Invalidate scopes, each of which is given with the scope of its cache."""
-        return self._check_of([batch for _, batch in self._lane.run(None, caches)])
+    def _call(self, scopes: Iterable[str]) -> Carried | None:
+        return self._check_of([batch for _, batch in self._lane.run(None, dict.fromkeys(scopes))])
 
     def _check_of(self, batches: Sequence[Batch]) -> Carried | None:
         """Return the check of an invalidation's only call. Raise the error of any call."""
@@ -106,9 +104,9 @@ class Invalidations:
             raise
         return checks[0] if len(checks) == 1 else None
 
-    def _invalidate(self, _: None, caches: Mapping[str, str]) -> Carried | None:
+    def _invalidate(self, _: None, scopes: Iterable[str]) -> Carried | None:
         carried = self._checks.to_carry()
-        self._send("invalidate", {"scopes": list(caches), "caches": list(set(caches.values()))}, carried, False)
+        self._send("invalidate", {"scopes": list(scopes)}, carried, False)
         self.failing = False
         is_known = bool(self._checks.receive(carried))
         self._checks.note_change(is_known)
@@ -123,7 +121,7 @@ class Invalidations:
                     atexit.unregister(self._warn_of_loss)
                     return
             try:
-                self._call({scope: cache for scope, [cache] in batch.items()})
+                self._call(batch)
             except KlatchError as error:  # the callers have had the first error, and the client logs an outage
                 if error.code == "forked":
                     return  # under gevent, a forked child inherits this loop, but the parent does the retries

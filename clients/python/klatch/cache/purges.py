@@ -41,19 +41,17 @@ class Purges:
         self.position = ""  # for the header of a carried check; empty if no call may carry one
         self._floor = 0  # generations up to this epoch are unknown or forgotten
         self._generations: OrderedDict[str, int] = OrderedDict()  # by scope, roughly the oldest first
-        self._unstored: frozenset[str] = frozenset()  # the scopes whose invalidation has failed, and has no generation
 
-    def apply(self, response: dict[str, Any], unstored: frozenset[str] | None = None) -> None:
-        """Apply the response to a check. A carried check has no unstored."""
-        if unstored is not None:
-            self._unstored = unstored
-        if response["epoch"] >= self.epoch:  # or else another response has overtaken it, and has said more
-            self._record(response)
-            # The position comes last. If a signal handler raises an exception, the next check repeats the purges.
-            self.epoch = response["epoch"]
-            self.fields = {"source": response["source"], "epoch": self.epoch}
-        source = self.fields["source"]
-        self.position = f"{self.epoch} {source}" if not self._unstored and is_printable_ascii(source) else ""
+    def apply(self, response: dict[str, Any]) -> None:
+        """Apply the response to a check."""
+        epoch, source = response["epoch"], response["source"]
+        if epoch < self.epoch:
+            return  # another response has overtaken it, and has said more
+        self._record(response)
+        # The position comes last. If a signal handler raises an exception, the next check repeats the purges.
+        self.epoch = epoch
+        self.fields = {"source": source, "epoch": epoch}
+        self.position = f"{epoch} {source}" if is_printable_ascii(source) else ""
 
     def _record(self, response: dict[str, Any]) -> None:
         if response.get("reset") or response.get("everything"):
@@ -65,17 +63,12 @@ class Purges:
         while len(self._generations) > MAX_GENERATIONS:
             self._floor = max(self._floor, self._generations.popitem(last=False)[1])
 
-    def is_unstored(self, entry: Entry) -> bool:
-        return not self._unstored.isdisjoint(entry.scopes)
-
     def advance(self, entry: Entry) -> bool:
         """Report whether an entry has survived all known invalidations.
 
         If so, raise the entry's epoch, so that an entry in use outlives the forgetting of old generations.
         """
         if entry.purges is not self or entry.epoch < self._floor:
-            return False
-        if self._unstored and self.is_unstored(entry):
             return False
         if entry.epoch < self.epoch:
             if any(self._generations.get(scope, 0) > entry.epoch for scope in entry.scopes):

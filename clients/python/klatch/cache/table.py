@@ -196,7 +196,7 @@ class Table:
         scopes = (self.scopes.all, key, *item.get("tags", ()))
         expires = time.monotonic() + min(item.get("ttlMs", 0) / 1000, self._max_ttl)
         entry = Entry(data, scopes, None if item.get("private") else purges, item.get("epoch", 0), expires)
-        return None if self.application.is_blocked(entry) else decode(entry)
+        return None if self.application.invalidations.have_failed(scopes) else decode(entry)
 
     # The caller of each method below must hold the lock.
 

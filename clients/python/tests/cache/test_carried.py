@@ -194,7 +194,7 @@ class DjangoASGITests(DjangoTests):
 def ask(process, errand=None):
     """Let a node make a check for the running request's session. Return the function that delivers the response."""
     errand = errand or Errand.of("GET /v1/session", process.checker)
-    body = {"application": "any", "cache": "any", "keys": ["k" * 22]}
+    body = {"application": "any", "cache": "any", "keys": ["k" * 22], "version": 2}
     response = process.call("POST /v1/application-caches/get", "", errand.headers, body)
     assert response.check
     return lambda: errand.end(response)
@@ -238,7 +238,8 @@ class RaceTests(Base):
             self.b.cache.invalidate("x")
             deliver()
             self.assertEqual(self.a.cache.get("x", give("third")), "third")
-        self.assertEqual(self.checks.purges.epoch, 1)
+        current = self.b.call("POST /v1/application-caches/check", "", {}, {"application": "any"}).fields()
+        self.assertEqual(self.checks.purges.fields, {"source": current["source"], "epoch": current["epoch"]})
 
     def test_check_from_before_a_lock_does_not_cover_the_request(self):
         with Request():
@@ -278,14 +279,6 @@ class RaceTests(Base):
             ask(self.a)()
             carried, _ = current_reader.get().carried[self.checks]
         self.assertEqual(self.checks.receive(carried).covers_until, carried.arrived + 0.1)
-
-    def test_no_call_carries_a_check_while_a_scope_is_unstored(self):
-        purges = self.checks.purges
-        purges.apply(purges.fields, frozenset(["scope"]))
-        purges.apply(purges.fields)  # as a carried check would
-        self.assertIsNone(self.checks.to_carry())
-        self.a.cache.get("x", never)
-        self.assertTrue(self.checks.to_carry())
 
     def test_hits_are_reported_in_the_background(self):
         self.enterContext(mock.patch.object(checks, "REPORT_DELAY", 0))

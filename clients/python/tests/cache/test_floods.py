@@ -87,17 +87,6 @@ class BulkTests(Base):
         self.assertEqual(a.calls, {"get": 2, "fill": 2, "invalidate": 2})
         self.assertEqual(b.cache.get_many(range(1000), each(0)), dict.fromkeys(range(1000), 0))
 
-    def test_invalidation_and_its_retry_name_their_caches(self):
-        a, _ = self.two()
-        caches = [a.cache, a.caches.create("second")]
-        a.fail("invalidate")
-        for cache in caches:
-            self.assertRaises(KlatchError, cache.invalidate, "k")
-            self.assertIn([cache._scopes.all], [body["caches"] for _, body in a.sent])
-        a.fail()
-        until(lambda: not a.cache._table().application.invalidations._retrying)
-        self.assertCountEqual(a.sent[-1][1]["caches"], [cache._scopes.all for cache in caches])
-
     def test_outage_fails_the_waiting_calls_at_once(self):
         a, _ = self.two()
         a.fail("invalidate")

@@ -12,14 +12,12 @@ final class CarriedCheck {
     /** The Purges whose position the call has. It is null if the call carries no check. */
     private final Purges purges;
 
-    /** Adds the check to a call that is about to be sent, unless the process has no position that allows it. */
+    /** Adds the check to a call that is about to be sent, unless the process has no position yet. */
     CarriedCheck(Checks checks, Call call) {
         this.checks = checks;
-        Purges current = checks.purges;
-        String position = current == null ? null : current.header();
-        call.header(Reply.CACHE_CHECK, position);
-        purges = position == null ? null : current;
-        check = position == null ? null : checks.number(new Check());
+        purges = checks.purges;
+        call.header(Reply.CACHE_CHECK, purges == null ? null : purges.header());
+        check = purges == null ? null : checks.number(new Check());
     }
 
     boolean isSent() {

@@ -254,7 +254,7 @@ final class Checks {
         Map<String, Object> response =
                 calls.send(calls.call("check", body).optional()).json();
         Purges current = Boolean.TRUE.equals(response.get("reset")) ? new Purges() : purges;
-        long epoch = current.applyWithUnstored(response);
+        long epoch = current.apply(response);
         purges = current;
         noteLast(end(check, current, epoch));
         failing = false;

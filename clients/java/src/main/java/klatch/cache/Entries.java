@@ -76,7 +76,7 @@ final class Entries {
      * invalidation that has arrived since does not matter, because the request began before it.
      */
     boolean mayUse(List<String> scopes, Purges purges) {
-        return purges == caches.checks.purges && !caches.invalidations.haveFailed(scopes) && purges.areStored(scopes);
+        return purges == caches.checks.purges && !caches.invalidations.haveFailed(scopes);
     }
 
     /** Reports whether an entry has survived all invalidations that this process knows of. */

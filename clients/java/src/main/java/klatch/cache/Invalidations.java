@@ -3,8 +3,6 @@ package klatch.cache;
 import static java.util.concurrent.CompletableFuture.completedFuture;
 
 import java.lang.System.Logger.Level;
-import java.util.ArrayList;
-import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
@@ -26,15 +24,8 @@ final class Invalidations {
 
     private static final long RETRY_MILLIS = 1_000;
     private static final int THREADS = 4;
-
-    /** One failure of some scopes. Only its identity tells it from a later one. */
-    private static final class Failure {
-        final String cache;
-
-        Failure(String cache) {
-            this.cache = cache;
-        }
-    }
+    /** Any invalidations may share a call. */
+    private static final String GROUP = "";
 
     private final Calls calls;
     private final Checks checks;
@@ -43,8 +34,8 @@ final class Invalidations {
     private final Batcher<Check> batcher;
     /** For {@link #retryNow}, which is part of a read, and so must not queue behind calls that wait out an outage. */
     private final Batcher<Check> optional;
-    /** The last failure of each scope. */
-    private final Map<String, Failure> failed = new ConcurrentHashMap<>();
+    /** For each scope, an object that stands for its last failure. */
+    private final Map<String, Object> failed = new ConcurrentHashMap<>();
 
     private final AtomicBoolean retrying = new AtomicBoolean();
     private volatile boolean closed;
@@ -67,7 +58,7 @@ final class Invalidations {
 
     /** Takes over scopes whose invalidation or put has failed. This process uses none of their values meanwhile. */
     void retryLater(List<String> scopes, String all) {
-        var failure = new Failure(all);
+        var failure = new Object();
         for (String scope : failed.size() + scopes.size() > MAX_FAILED ? List.of(all) : scopes) {
             failed.put(scope, failure);
         }
@@ -79,14 +70,14 @@ final class Invalidations {
      * servers still use the old value, so the caller has to wait for this. The future never fails.
      */
     CompletableFuture<Void> retryNow(String scope, String all) {
-        Failure failure = failed.get(scope);
+        Object failure = failed.get(scope);
         TraceContext trace = tracing.current();
         CompletableFuture<Boolean> isWorthTrying = failing ? completedFuture(false) : calls.isAnyNodeReady();
         return isWorthTrying.thenCompose(tries -> {
             if (!tries) {
                 return completedFuture(null);
             }
-            return optional.add(all, List.of(new Item<>(scope)), trace, batch -> call(all, batch, true))
+            return optional.add(GROUP, List.of(new Item<>(scope)), trace, batch -> call(batch, true))
                     .getFirst()
                     .handle((check, error) -> {
                         if (error == null) {
@@ -101,21 +92,20 @@ final class Invalidations {
     }
 
     /**
-     * Invalidates scopes of the cache whose scope is "all". The result is a check from afterwards, or null. After a
-     * failure, the caller must call {@link #retryLater}.
+     * Invalidates scopes. The result is a check from afterwards, or null. After a failure, the caller must call {@link
+     * #retryLater}.
      */
-    CompletableFuture<Check> send(String all, List<String> scopes) {
+    CompletableFuture<Check> send(List<String> scopes) {
         List<Item<Check>> items = scopes.stream().map(Item<Check>::new).collect(Collectors.toList());
-        List<CompletableFuture<Check>> sent =
-                batcher.add(all, items, tracing.current(), batch -> call(all, batch, false));
+        List<CompletableFuture<Check>> sent = batcher.add(GROUP, items, tracing.current(), batch -> call(batch, false));
         return CompletableFuture.allOf(sent.toArray(CompletableFuture[]::new)).thenApply(ignored -> {
             Check check = sent.get(0).join();
             return sent.stream().allMatch(result -> result.join() == check) ? check : null;
         });
     }
 
-    private void call(String all, List<Item<Check>> items, boolean isOptional) {
-        Map<String, Object> body = Map.of("scopes", Item.scopesOf(items), "caches", List.of(all));
+    private void call(List<Item<Check>> items, boolean isOptional) {
+        Map<String, Object> body = Map.of("scopes", Item.scopesOf(items));
         Call call = calls.call("invalidate", body).slack(Calls.WRITE_SLACK);
         var carried = new CarriedCheck(checks, call);
         Check check = checks.afterChange(carried.receive(calls.send(isOptional ? call.optional() : call)), true);
@@ -131,14 +121,10 @@ final class Invalidations {
 
     /** Ignores an error: the callers have had the first one, and the client logs an outage. */
     private void retry() {
-        var byCache = new HashMap<String, Map<String, Failure>>();
-        failed.forEach((scope, failure) ->
-                byCache.computeIfAbsent(failure.cache, all -> new HashMap<>()).put(scope, failure));
-        var retries = new ArrayList<CompletableFuture<?>>();
+        Map<String, Object> batch = Map.copyOf(failed);
         // A scope that has failed again meanwhile stays, because the data may have changed after this retry.
-        byCache.forEach((all, batch) ->
-                retries.add(send(all, List.copyOf(batch.keySet())).thenRun(() -> batch.forEach(failed::remove))));
-        CompletableFuture.allOf(retries.toArray(CompletableFuture[]::new)).whenComplete((ignored, error) -> {
+        CompletableFuture<Void> retry = send(List.copyOf(batch.keySet())).thenRun(() -> batch.forEach(failed::remove));
+        retry.whenComplete((ignored, error) -> {
             retrying.set(false);
             scheduleRetry();
         });

@@ -3,9 +3,7 @@ package klatch.cache;
 import java.util.HashMap;
 import java.util.Iterator;
 import java.util.LinkedHashMap;
-import java.util.List;
 import java.util.Map;
-import java.util.Set;
 import java.util.function.Predicate;
 import klatch.client.Reply;
 
@@ -27,8 +25,6 @@ final class Purges {
     private long floor;
     /** By scope, roughly the oldest first. */
     private final Map<String, Long> generations = new LinkedHashMap<>();
-    /** The scopes whose invalidation has failed, and so has no generation yet. */
-    private Set<?> unstored = Set.of();
 
     /**
      * Records the response to a check that was sent with a position of these Purges, and returns its epoch. A response
@@ -56,15 +52,9 @@ final class Purges {
         return epoch;
     }
 
-    /** Like {@link #apply}, for a "check" call. Only that reports the failed invalidations. */
-    synchronized long applyWithUnstored(Map<String, Object> response) {
-        unstored = Set.copyOf((List<?>) response.getOrDefault("unstored", List.of()));
-        return apply(response);
-    }
-
-    /** Returns the position for a carried check, or null if only a "check" call can tell what has changed. */
+    /** Returns the position for a carried check. */
     synchronized String header() {
-        return unstored.isEmpty() ? epoch + " " + source : null;
+        return epoch + " " + source;
     }
 
     /** Returns the highest known generation of the matching scopes, or 0. */
@@ -81,11 +71,6 @@ final class Purges {
         return new HashMap<>(Map.of("source", source, "epoch", epoch));
     }
 
-    /** Reports whether none of the scopes has an invalidation that has failed at a node. */
-    synchronized boolean areStored(List<String> scopes) {
-        return scopes.stream().noneMatch(unstored::contains);
-    }
-
     /**
      * Reports whether an entry has survived all known invalidations. If so, it raises the entry's epoch, so that an
      * entry in use outlives the forgetting of old generations.
@@ -95,7 +80,7 @@ final class Purges {
             return false;
         }
         for (String scope : entry.scopes) {
-            if (unstored.contains(scope) || generations.getOrDefault(scope, 0L) > entry.epoch) {
+            if (generations.getOrDefault(scope, 0L) > entry.epoch) {
                 return false;
             }
         }

@@ -277,7 +277,7 @@ public final class SharedCache {
     CompletableFuture<Void> invalidate(Request request, List<String> purged, boolean clears) {
         int renewals = request.renewals();
         return caches.invalidations
-                .send(scopes.all, purged)
+                .send(purged)
                 .whenComplete((check, error) -> {
                     if (error != null) {
                         retryAsInvalidation(purged);

@@ -162,7 +162,7 @@ final class Writes {
                 if (op != Op.DELETE && op != Op.DELETE_LOADED) {
                     throw e;
                 }
-                Blocking.join(invalidations.send(cache.scopes.all, Item.scopesOf(items)));
+                Blocking.join(invalidations.send(Item.scopesOf(items)));
                 items.forEach(item -> item.result.complete(new Result(false, null)));
                 return List.of();
             }

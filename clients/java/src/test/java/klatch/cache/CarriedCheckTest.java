@@ -219,18 +219,6 @@ class CarriedCheckTest extends SharedCacheFixture {
     }
 
     @Test
-    void processWithAnUnstoredInvalidationCarriesNoCheck() {
-        Purges purges = a.caches.checks.purges;
-        var response = purges.position();
-        response.put("unstored", List.of(a.cache.scopes.ofKey("other")));
-        purges.applyWithUnstored(response);
-        assertNull(readSession().latest);
-        assertFalse(a.peek(new Request(), "other").isHit());
-        assertEquals(List.of("session", "check", "get"), a.calls);
-        assertTrue(readSession().latest.hasSucceeded());
-    }
-
-    @Test
     void failedGetLeavesTheRequestItsHits() {
         a.beforeCall = failing("get");
         var request = new Request();
