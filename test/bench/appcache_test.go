@@ -131,6 +131,9 @@ func benchmarkStalls(b *testing.B, store string) {
 			cacheclient.WantHeld(b, cluster, "after each "+absence.name, append(writers.Written(), values)...)
 		}
 	}
+	for _, n := range cluster {
+		n.Kill() // an orderly stop fails if there are more values than the last node may save
+	}
 	b.ReportMetric(0, "ns/op")
 }
 
