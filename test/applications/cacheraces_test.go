@@ -273,6 +273,8 @@ func testLateResponses(t *testing.T, s *cacheSite) {
 func testOlderStore(t *testing.T, s *cacheSite) {
 	for _, save := range []func(*testing.T) func(){s.copyStoreUnnoticed, s.copyStore, s.backUp} {
 		restore := save(t)
+		s.restart(t, s.withRole(t, leader)) // the store also loses a term, whose epochs a later leader takes again
+		s.settle(t)
 		advance := func(epochs int) {
 			for range epochs {
 				testcluster.Eventually(t, func() error { return s.change(t, 1, s.newRow(), byKey) })
@@ -289,6 +291,7 @@ func testOlderStore(t *testing.T, s *cacheSite) {
 		advance(20)
 		s.read(t, 0, product(lost), product(reused))
 		s.settle(t)
+		s.read(t, 0, product(lost), product(reused)) // a server whose check had failed has bypassed its values so far
 	}
 }
 
