@@ -16,6 +16,7 @@ import (
 	"klatch/cluster"
 	"klatch/internal/access"
 	"klatch/internal/admin"
+	"klatch/internal/appcache"
 	"klatch/internal/document"
 	"klatch/internal/events"
 	"klatch/internal/http/inbound"
@@ -144,6 +145,7 @@ func newRigOn(t *testing.T, records store.Store, writer uint64) *rig {
 	r.api = New(Options{Topology: alone{}, Metrics: http.NotFoundHandler(), Service: &admin.Service{
 		Tenants: served, Registry: registry, Events: events.New(proto.Sender{Node: "n1", Incarnation: 1}, time.Now),
 		Purges: register, Announce: r.announce, Node: r.node, Problems: r.problems, Cluster: members{},
+		ApplicationCaches: noCaches{},
 		Guard: access.NewGuard(zap.NewNop()), Logger: zap.NewNop(),
 	}})
 	t.Cleanup(func() { r.manager.Close() })
@@ -236,3 +238,7 @@ func (alone) InSharedOutage() bool { return false }
 func (alone) APIMembers(string) ([]node.APIMember, bool) {
 	return []node.APIMember{{Name: "n1", ID: "1", Address: "127.0.0.1:7070"}}, true
 }
+
+type noCaches struct{ admin.ApplicationCaches }
+
+func (noCaches) Status() (appcache.Role, []string) { return "", nil }
