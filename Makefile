@@ -377,7 +377,7 @@ mutants: ## inject known bugs one at a time, and check that the fault drivers fi
 ##@ Benchmarks (results in docs/reference/benchmarks.md)
 
 .PHONY: bench
-bench: $(if $(NAME),build) $(if $(filter Cost% CacheStalls%,$(NAME)),bin/cbserver) $(if $(filter Fleet%,$(NAME)),bin/applications/go) $(if $(filter Tomcat% Losses%,$(NAME)),jar bin/applications/java) $(if $(filter ApplicationCaches% RealPage% Calls%,$(NAME)),jar bin/applications/caches) $(if $(filter SpringSession% AddedLatency%,$(NAME)),jar bin/applications/java bin/applications/reactive) ## run a benchmark, or list them (NAME=Speed ARGS="-benchtime 5x" BEFORE=another/klatch)
+bench: $(if $(NAME),build) $(if $(filter Cost% CacheStalls% CacheWrites%,$(NAME)),bin/cbserver) $(if $(filter Fleet%,$(NAME)),bin/applications/go) $(if $(filter Tomcat% Losses%,$(NAME)),jar bin/applications/java) $(if $(filter ApplicationCaches% RealPage% Calls%,$(NAME)),jar bin/applications/caches) $(if $(filter SpringSession% AddedLatency%,$(NAME)),jar bin/applications/java bin/applications/reactive) ## run a benchmark, or list them (NAME=Speed ARGS="-benchtime 5x" BEFORE=another/klatch)
 	@$(GOENV) test/bench/run.sh '$(NAME)' $(ARGS) $(if $(BEFORE),-before $(abspath $(BEFORE)))
 
 ##@ Packaging and deployment

@@ -48,7 +48,15 @@ func BenchmarkCacheWrites(b *testing.B) {
 	randomSize := func() int { return size - 50 + rand.N(100) }
 
 	for _, build := range builds(b) {
-		cluster := build.start(b, *nodes, defaultStore(b, *nodes))
+		store := defaultStore(b, *nodes)
+		if *nodes > 3 { // on two busy cores, many nodes that start at once do not form the embedded store in time
+			store = testcluster.StartCouchbase(b).URL
+		}
+		cluster := startCluster(b, *nodes, store, func(n *testcluster.Node) []string {
+			n.Program = build.path
+			n.Env = testcluster.CouchbaseEnv()
+			return nil
+		})
 		clients := cacheclient.NewGroup(b, cluster, maxClients)
 		add(build, cluster, pids(cluster), func(call string, client, key int) error {
 			value := cacheclient.Values{First: key, Count: 1, Size: randomSize()}
