@@ -45,7 +45,7 @@ type NodeIndex struct {
 }
 
 const (
-	nodeRecordFields = 8
+	nodeRecordFields = 7
 	nodeIndexFields  = 4
 	nodeSchema       = 1
 )
@@ -90,14 +90,16 @@ func DecodeNodeRecord(p []byte) (NodeRecord, error) {
 }
 
 func (r *NodeRecord) wire(c *Codec) {
-	c.Record(nodeSchema, nodeRecordFields, 0)
+	c.Record(nodeSchema, nodeRecordFields, 1)
 	c.Uint(&r.Incarnation)
 	c.String(&r.Address)
 	c.String(&r.PublicKey)
 	c.String(&r.API.Address)
 	c.String(&r.API.ServerName)
 	c.String(&r.Renewed)
-	Clamped(c, &r.Caching, math.MaxUint8)
+	if c.Appended(1) {
+		Clamped(c, &r.Caching, math.MaxUint8)
+	}
 }
 
 // Encode returns the msgpack encoding.

@@ -146,7 +146,7 @@ func newRigOn(t *testing.T, records store.Store, writer uint64) *rig {
 		Tenants: served, Registry: registry, Events: events.New(proto.Sender{Node: "n1", Incarnation: 1}, time.Now),
 		Purges: register, Announce: r.announce, Node: r.node, Problems: r.problems, Cluster: members{},
 		ApplicationCaches: noCaches{},
-		Guard: access.NewGuard(zap.NewNop()), Logger: zap.NewNop(),
+		Guard:             access.NewGuard(zap.NewNop()), Logger: zap.NewNop(),
 	}})
 	t.Cleanup(func() { r.manager.Close() })
 	t.Cleanup(func() {

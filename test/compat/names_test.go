@@ -25,6 +25,10 @@ import (
 // stablePackages are the directories of the main module whose Go API is stable.
 var stablePackages = []string{".", "session", "session/gorilla", "session/scs", "server", "klatchtest"}
 
+// withdrawn matches the names whose removal has an upgrade step in the changelog: the RPCs by which nodes before 0.5.0
+// served the application caches. TestUpgradeCaches runs such nodes beside current ones.
+var withdrawn = regexp.MustCompile(`^rpc (appcache\.|handover\.|purge\.catch-up|purge\.\S+ \w+\.(Covers|Previous)\[)`)
+
 // TestNamesOfReleasesRemain checks that nothing on which users or peers depend by name is removed, renamed or given
 // another type. Like the files in Go's own api directory, names.txt has one line for each.
 func TestNamesOfReleasesRemain(t *testing.T) {
@@ -43,7 +47,7 @@ func TestNamesOfReleasesRemain(t *testing.T) {
 		}
 		for line := range strings.Lines(read(t, dir, "names.txt")) {
 			checked++
-			if name := withoutParameterNames(strings.TrimSpace(line)); !current[name] {
+			if name := withoutParameterNames(strings.TrimSpace(line)); !current[name] && !withdrawn.MatchString(name) {
 				t.Errorf("%s is gone, want it kept: see docs/operations/upgrade.md", name)
 			}
 		}

@@ -13,7 +13,7 @@ const (
 	GoCache    CacheKind = "go"    // values of a Go program, in each node's memory, for all tenants
 	HTTPCache  CacheKind = "http"  // responses, in each node's memory, for all tenants
 	RedisCache CacheKind = "redis" // one tenant's keys, in the store
-	// ApplicationCache holds one tenant's values of an application in another language. They are in the leader's memory.
+	// ApplicationCache holds one tenant's values of an application in another language. They are at the leader.
 	ApplicationCache CacheKind = "application"
 )
 
