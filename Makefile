@@ -266,7 +266,7 @@ test-clients: build ## lint and type-check the Java, Node.js and Python clients,
 
 .PHONY: test-keyv
 test-keyv: build ## run the Node.js cache under Keyv's own tests, cache-manager and NestJS, beside Redis
-	$(call need,redis-server node clients/node/node_modules bin/keyv-libraries/node_modules)
+	$(call need,redis-server node clients/node/node_modules bin/keyv/node_modules bin/keyv-libraries/node_modules)
 	node --test clients/node/test/libraries/keyv.test.js
 
 .PHONY: test-django-cache

@@ -336,8 +336,8 @@ fetch_shop_libraries
 install_opentelemetry
 install_django_libraries
 npm_install bin/keyv @keyv/redis@5.1.6 @redis/client@5.12.5 keyv@5.6.0
-npm_install bin/keyv-libraries --legacy-peer-deps keyv@5.6.0 keyv6@npm:keyv@6.3.0 @keyv/redis@5.1.6 @keyv/test-suite@2.1.2 \
-	expect@30.5.2 cache-manager@7.2.12 @nestjs/cache-manager@12.0.6 @nestjs/{common,core,platform-express}@12.9.0 \
+npm_install bin/keyv-libraries --legacy-peer-deps keyv@6.3.0 @keyv/redis@6.3.0 @keyv/test-suite@2.1.2 \
+	expect@30.5.2 cache-manager@8.0.1 @nestjs/cache-manager@12.0.6 @nestjs/{common,core,platform-express}@12.9.0 \
 	reflect-metadata@0.2.2 rxjs@7.8.2
 npm_install bin/old-stores express-session@1.19.0 connect-mongo@6.0.0 mongodb@7.10.1 connect-pg-simple@10.0.0 pg@8.23.1 \
 	session-file-store@1.5.0

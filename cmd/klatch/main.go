@@ -110,7 +110,7 @@ Start with: klatch demo`,
 		demo.Command(newServe, hasModule, outliveTerminal), newInit(), newServe(server.Options{}), newCheck())
 	addGroup(root, "Monitor a cluster", newStatus(), newTimeline(), newHealth(), newLogLevel())
 	addGroup(root, "Manage membership", newMembers(), newJoin(), newDrain())
-	data := addGroup(root, "Manage data", newSession(), newUser(), newTenant(), newPurge(), newStore())
+	data := addGroup(root, "Manage data", newSession(), newUser(), newTenant(), newCache(), newPurge(), newStore())
 	addModuleCommands(root, data)
 	addGroup(root, "Manage credentials", newToken(), newKeyring())
 	other := addGroup(root, "Other commands", bench.Command(release, outliveTerminal), newVersion(), newManual())

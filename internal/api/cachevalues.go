@@ -17,7 +17,7 @@ const valuesType = "application/vnd.klatch.values"
 
 // readWithValues decodes the body of a fill or a put into v, which includes req.
 func (c Call) readWithValues(v any, req *appcache.FillRequest) error {
-	text, err := c.readBody(appcache.MaxBodyBytes)
+	text, err := c.readBody(appcache.MaxLargeBodyBytes)
 	if err != nil {
 		return err
 	}
@@ -46,7 +46,7 @@ func (c Call) readWithValues(v any, req *appcache.FillRequest) error {
 	return nil
 }
 
-// encodedValues is the memory that a response needs for each byte of its values: their base64, in two buffers.
+// encodedValues is the memory that a response in JSON needs for each byte of its values: their base64, in two buffers.
 const encodedValues = 3
 
 // writeItems responds to a get, with valuesType if the request accepts that. It modifies items.
@@ -56,11 +56,15 @@ func (c Call) writeItems(items []appcache.Item) error {
 	for _, item := range items {
 		size += len(item.Value)
 	}
-	if err := c.held.Await(c.Context(), c.capped(encodedValues*size)); err != nil {
+	isBinary := hasMediaType(c.Request.Header.Get("Accept"), valuesType)
+	if !isBinary {
+		size *= encodedValues
+	}
+	if err := c.held.Await(c.Context(), c.capped(size)); err != nil {
 		return err
 	}
 	body := map[string]any{"items": items}
-	if size == 0 || !hasMediaType(c.Request.Header.Get("Accept"), valuesType) {
+	if size == 0 || !isBinary {
 		return c.writeJSON(http.StatusOK, body)
 	}
 	parts := [][]byte{nil, []byte("\n")}

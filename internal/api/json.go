@@ -58,7 +58,7 @@ func encodeJSON(v any) ([]byte, error) {
 func (c Call) readBody(limit int) ([]byte, error) {
 	body, err := c.bufferBody(http.MaxBytesReader(c.W, c.Request.Body, int64(limit)), limit)
 	advice := "Send less, or raise session.max-bytes."
-	if c.tenant == nil || limit == appcache.MaxBodyBytes { // no setting changes these limits
+	if c.tenant == nil || limit == appcache.MaxBodyBytes || limit == appcache.MaxLargeBodyBytes { // no setting helps
 		advice = "Send less."
 	}
 	switch _, tooLarge := errors.AsType[*http.MaxBytesError](err); {

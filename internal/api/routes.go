@@ -99,7 +99,9 @@ func adminRoutes() Routes {
 		"GET /v1/caches":        feature(admin.ViewTenant, Call.getCaches).withoutValues(),
 		"POST /v1/caches/purge": feature(admin.ManageCaches, Call.purgeGoCache),
 
-		"POST /v1/application-caches/purge": feature(admin.ManageData, Call.purgeApplicationCache),
+		"POST /v1/application-caches/purge":   feature(admin.ManageData, Call.purgeApplicationCache),
+		"POST /v1/application-caches/inspect": feature(admin.ManageData, Call.inspectCachedKey),
+		"POST /v1/application-caches/delete":  feature(admin.ManageData, Call.deleteCachedKey),
 
 		"GET /v1/overview": feature(admin.ViewCluster, Call.getOverview, anyQuery).withoutValues(),
 		"GET /v1/store":    OfNode(access.Admin, getStore).withoutValues(),

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"klatch/internal/clock"
+	"klatch/internal/purge"
 	"klatch/proto"
 )
 
@@ -40,6 +42,11 @@ func (s *Service) followStore(ctx context.Context, tenant string) (*view, error)
 		return nil, cmp.Or(err, errChanging)
 	}
 	known, now := v.log.epoch(tenant), time.Now()
+	// The store discards old generations, so a node that has not followed it for long may lack some.
+	if clock.Elapsed(s.replica.followed[tenant], now) > purge.DefaultLifetime/2 {
+		stored.Floor = stored.Epoch
+	}
+	s.replica.followed[tenant] = now
 	if stored.Floor > known {
 		s.replica.values.removeTenant(tenant)
 		s.replica.apply(change{Tenant: tenant, Epoch: stored.Floor, Floor: stored.Floor}, now)
@@ -76,7 +83,10 @@ func (s *Service) writeApart(ctx context.Context, c writeCall) (PutReply, error)
 		s.mu.Unlock()
 		return PutReply{v.log.epoch(c.Tenant), slices.Repeat([]PutResult{{Status: Stale}}, len(req.Items))}, nil
 	}
-	items, scopes := make([]PutResult, len(req.Items)), append(req.keys(), c.Invalidates...)
+	items, scopes := make([]PutResult, len(req.Items)), req.keys()
+	if c.Invalidates != nil {
+		scopes = c.Invalidates.Scopes
+	}
 	now := time.Now()
 	for i, item := range req.Items {
 		items[i].Status = Dropped

@@ -23,6 +23,10 @@ func effectOf(op Op, item Fill, e *entry, now time.Time) effect {
 		return effect{status: Stored, changes: true, next: newValue(item)}
 	case op == Add:
 		return effect{status: Exists}
+	case op != Incr && item.Integer != nil && !e.isShared():
+		return effect{status: Missing}
+	case op != Incr && item.Integer != nil && (e.Integer == nil || *e.Integer != *item.Integer):
+		return effect{status: Exists}
 	case op == DeleteLoaded && e.isShared() && !e.Loaded:
 		return effect{status: Exists, changes: true, next: e.current(now), deletes: true, purges: true}
 	case op.isDelete():
@@ -61,13 +65,17 @@ func effectOf(op Op, item Fill, e *entry, now time.Time) effect {
 // so the key is purged and stays empty. That purge does not count as a delete, or the sets of a hot key would keep
 // overtaking each other.
 func effectOfPut(tenant string, req *PutRequest, item Fill, log *purgeLog) effect {
+	since := req.Since
+	if item.Missed != nil && (since == nil || (*item.Missed > *since && log.survives(tenant, since, req.Read...))) {
+		since = item.Missed
+	}
 	given, last := newValue(item), log.generation(tenant, item.Key)
 	overtaking := last.Epoch
 	if req.AfterMiss {
 		overtaking = last.Deleted
 	}
-	if given == nil || !log.survives(tenant, req.Since, req.Scope()) || overtaking > *req.Since ||
-		!log.survives(tenant, req.Since, given.Tags...) {
+	if given == nil || !log.survives(tenant, since, req.Scope()) || overtaking > *since ||
+		!log.survives(tenant, since, given.Tags...) {
 		return effect{status: Dropped, changes: true}
 	}
 	given.Loaded = true

@@ -1,6 +1,7 @@
 package appcache
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 )
@@ -17,9 +18,11 @@ const (
 	Set Op = "set"
 	// Put is a set that leaves the key empty if somebody has changed it after Header.Since. With
 	// [PutRequest.AfterMiss], only deletes and invalidations count.
-	Put    Op = "put"
-	Add    Op = "add"
-	Incr   Op = "incr"
+	Put  Op = "put"
+	Add  Op = "add"
+	Incr Op = "incr"
+	// Touch and Delete have no effect if their item has an integer, and the key has another value. That spares a lock
+	// that has got another holder.
 	Touch  Op = "touch"
 	Delete Op = "delete"
 	// DeleteLoaded spares a value of Set or Add. A transaction repeats its delete with it, and must not release a lock
@@ -52,6 +55,9 @@ type PutRequest struct {
 	ID string `json:"id"`
 	// AfterMiss means that the same web request has missed the keys, so that the values may be the results of loads.
 	AfterMiss bool `json:"afterMiss"`
+	// Read has the scopes of the values that the request has read, from which it may have built its own. Unless one of
+	// them has been purged after Since, [Fill.Missed] takes the place of that epoch.
+	Read []string `json:"read"`
 }
 
 func (r PutRequest) validate() error {
@@ -71,7 +77,7 @@ func (r PutRequest) validate() error {
 			return fmt.Errorf("%w: each item of %s needs %s", ErrInvalid, r.Op, lack)
 		}
 	}
-	return r.validateItems()
+	return cmp.Or(validateScopes("read", r.Read, 0, maxRead), r.validateItems())
 }
 
 // lack returns what an item of op is missing, or "".

@@ -45,6 +45,7 @@ type replica struct {
 	isComplete bool // the log has every purge that has returned
 	values     *table
 	results    *results
+	followed   map[string]time.Time // when each tenant's log has last followed the store; see apart.go
 }
 
 // dropValues replaces the values and results with none.
@@ -52,6 +53,7 @@ func (r *replica) dropValues(names *names, maxBytes int) {
 	names.zeroEntries()
 	r.values = newTable(names, maxBytes-maxBytes/resultsPart-maxBytes/waitersPart-maxBytes/loadsPart)
 	r.results = newResults(maxBytes / resultsPart)
+	r.followed = map[string]time.Time{}
 }
 
 func (r *replica) apply(c change, now time.Time) {

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"klatch/internal/purge"
 )
 
 // The limits of a request.
@@ -16,12 +18,15 @@ const (
 	MaxNameBytes = 128 // of an application or a cache
 	// MaxKeys limits the keys of a get, a fill or a put, and the caches in a check's Hits.
 	MaxKeys       = 500
-	MaxTags       = 256       // of one value
-	MaxValueBytes = 901 << 10 // 900 KiB, and room for a client's signature
-	// maxItemsBytes limits all values and tags of a request.
+	MaxTags       = 256           // of one value
+	MaxValueBytes = 8<<20 + 1<<10 // 8 MiB, and room for a client's encoding and signature
+	maxRead       = 1024          // of a put's Read
+	// maxItemsBytes limits all values and tags of a request that has several items.
 	maxItemsBytes = 960 << 10
 	// MaxBodyBytes limits a request's JSON, in which the values are base64, and each item has some other fields.
-	MaxBodyBytes = maxItemsBytes*4/3 + 64<<10
+	MaxBodyBytes = maxItemsBytes*4/3 + 96<<10
+	// MaxLargeBodyBytes takes its place for a fill or a put, unless that shares a connection with other calls.
+	MaxLargeBodyBytes = MaxValueBytes*4/3 + 96<<10
 )
 
 // ErrInvalid reports a malformed request, which has changed nothing.
@@ -39,10 +44,13 @@ func (n Name) Scope() string { return n.scope("") }
 // TagScope returns the purge scope of the values with a tag.
 func (n Name) TagScope(tag string) string { return n.scope("t" + tag) }
 
+// KeyScope returns the scope of a key, given the text that a client has made of it.
+func (n Name) KeyScope(text string) string { return n.scope("k" + text) }
+
 // scopeLength is that of 16 bytes in base64.
 const scopeLength = 22
 
-// scope hashes as the clients do; see docs/contributing/cache-protocol.md#scopes. Only they compute the scope of a key.
+// scope hashes as the clients do; see docs/contributing/cache-protocol.md#scopes.
 func (n Name) scope(subject string) string {
 	sum := sha256.Sum256([]byte(n.Application + "\x00" + n.Cache + "\x00" + subject))
 	return base64.RawURLEncoding.EncodeToString(sum[:])[:scopeLength]
@@ -99,6 +107,17 @@ type InvalidateRequest struct {
 	Scopes []string `json:"scopes"`
 	// Caches has the scope of each cache that Scopes belong to. Clients of release 0.4 send it, and it has no effect.
 	Caches []string `json:"caches"`
+	// Repeats is Set or Delete if the call stands in for such a write that has failed, and Position is then the client's
+	// from before that delete. The call spares the locks and counters that the write has no claim to.
+	Repeats Op `json:"repeats"`
+	Position
+}
+
+func (r InvalidateRequest) validate() error {
+	if r.Repeats != "" && r.Repeats != Set && r.Repeats != Delete {
+		return fmt.Errorf("%w: repeats must be set or delete", ErrInvalid)
+	}
+	return validateScopes("scopes", r.Scopes, 1, purge.MaxScopes)
 }
 
 // Header is the common part of a get, a fill and a put.
@@ -125,6 +144,8 @@ type GetRequest struct {
 	Wait bool `json:"wait"`
 	// Version must be 2, which says that the client understands [Item.Integer] and [Item.Private].
 	Version int `json:"version"`
+	// MaxBytes, if set, omits each larger value.
+	MaxBytes *int `json:"maxBytes"`
 }
 
 func (r GetRequest) validate() error {
@@ -145,6 +166,7 @@ const (
 	Hit     Status = "hit"
 	Load    Status = "load"    // the client must load the value, and then send a fill, even if the load fails
 	Pending Status = "pending" // the client must repeat the request
+	Omitted Status = "omitted" // a hit that has only Size and TTL, and does not count as a read
 )
 
 // Item is the reply to a get for one key.
@@ -152,13 +174,15 @@ type Item struct {
 	Status Status `json:"status"`
 	// Private forbids the client to keep the value of a hit, and to keep or fill the result of its own load.
 	Private bool `json:"private,omitempty"`
+	// Epoch is the leader's, and at least the client's. It is zero if the client's position is not the leader's.
+	Epoch uint64 `json:"epoch,omitempty"`
+	Size  int    `json:"size,omitempty"` // of an omitted value
 
 	// Only a hit has these fields.
 	Value   []byte   `json:"value,omitempty"`
 	Length  int      `json:"length,omitempty" msgpack:"-"` // of a value that the API sends after the JSON
 	Integer *int64   `json:"integer,omitempty"`            // in place of Value
 	Tags    []string `json:"tags,omitempty"`               // their scopes
-	Epoch   uint64   `json:"epoch,omitempty"`              // at which the value is valid; at least the client's
 	TTL     int64    `json:"ttlMs,omitempty"`              // what is left of it, in milliseconds
 }
 
@@ -179,6 +203,8 @@ type Fill struct {
 	Digest []byte   `json:"digest"`
 	Tags   []string `json:"tags"`  // their scopes
 	TTL    int64    `json:"ttlMs"` // in milliseconds
+	// Missed is the [Item.Epoch] of the miss that a put follows; see [PutRequest.Read].
+	Missed *uint64 `json:"missed"`
 }
 
 // isShared reports whether f has a value that other clients can get.
@@ -187,8 +213,8 @@ func (f Fill) isShared() bool { return len(f.Value) > 0 || f.Integer != nil }
 // hasResult reports whether the load has succeeded.
 func (f Fill) hasResult() bool { return f.isShared() || len(f.Digest) > 0 }
 
-// ttl returns f's TTL in milliseconds, up to maxTTL.
-func (f Fill) ttl() int64 { return min(f.TTL, maxTTL.Milliseconds()) }
+// ttl returns f's TTL in milliseconds, up to Forever.
+func (f Fill) ttl() int64 { return min(f.TTL, Forever.Milliseconds()) }
 
 func (f Fill) validate() error {
 	switch {
@@ -223,7 +249,7 @@ func (r FillRequest) validateItems() error {
 		}
 		size += len(f.Value) + len(f.Tags)*scopeLength
 	}
-	if size > maxItemsBytes {
+	if size > maxItemsBytes && len(r.Items) > 1 {
 		return fmt.Errorf("%w: the values and tags have more than %d bytes; send them in several calls",
 			ErrInvalid, maxItemsBytes)
 	}

@@ -11,7 +11,7 @@ const tenant = "default"
 
 var products = Name{"shop", "products"}
 
-func keyScope(key any) string { return products.scope(fmt.Sprint("k", key)) }
+func keyScope(key any) string { return products.KeyScope(fmt.Sprint(key)) }
 
 func (c *testCluster) invalidate(node int, scopes ...string) {
 	c.t.Helper()
@@ -51,7 +51,7 @@ func (r *request) check() {
 
 func (r request) item(key string, wait bool) Item {
 	r.t.Helper()
-	items, err := r.node.Get(r.t.Context(), tenant, GetRequest{r.Header, []string{key}, wait, 2})
+	items, err := r.node.Get(r.t.Context(), tenant, GetRequest{r.Header, []string{key}, wait, 2, nil})
 	if err != nil {
 		return Item{Status: Status(err.Error())}
 	}

@@ -24,6 +24,8 @@ const (
 	partBytes = 256 << 10
 	// saveTime is how long the last node adds values. The other nodes of an embedded store stay for leaveTimeout.
 	saveTime = 10 * time.Second
+	// savedLifetime frees the room of records that no founder has deleted.
+	savedLifetime = 365 * 24 * time.Hour
 )
 
 // savedAt refers to the records of a snapshot. Together, they have the snapshot, and then each page of its changes.
@@ -90,7 +92,7 @@ func (s *Service) writeSnapshot(ctx context.Context, saved snapshot) (at savedAt
 	encoder := msgpack.NewEncoder(io.MultiWriter(&unwritten, sum))
 	flush := func(minBytes int) {
 		for ; err == nil && unwritten.Len() >= minBytes && len(saved.Tenants) > 0; at.Parts++ {
-			opts := store.PutOptions{CAS: store.Any, TTL: maxTTL}
+			opts := store.PutOptions{CAS: store.Any, TTL: savedLifetime}
 			_, err = s.opts.Store.Put(ctx, partKey(at.Parts), unwritten.Next(partBytes), opts)
 		}
 	}

@@ -49,8 +49,10 @@ func (l *leader) write(c *writeCall, now time.Time) PutReply {
 	var items []PutResult
 	if c.Invalidates != nil {
 		next := l.log.next(c.Tenant)
-		for _, scope := range c.Invalidates {
-			next.Purged = append(next.Purged, generation{scope, next.Epoch, next.Epoch, next.Epoch})
+		for _, scope := range c.Invalidates.Scopes {
+			if !l.spares(c.Tenant, c.Invalidates, scope, now) {
+				next.Purged = append(next.Purged, generation{scope, next.Epoch, next.Epoch, next.Epoch})
+			}
 		}
 		l.commit(next, now)
 	} else if id := c.id(); l.results.byID[id] != nil {
@@ -64,6 +66,17 @@ func (l *leader) write(c *writeCall, now time.Time) PutReply {
 		items = l.put(c, id, now)
 	}
 	return PutReply{Epoch: l.log.epoch(c.Tenant), Items: items}
+}
+
+// spares reports whether an invalidation leaves a key's value alone. A set that has failed must not erase the counter
+// that it was to raise, and the late repeat of a delete must not release the next holder's lock.
+func (l *leader) spares(tenant string, req *InvalidateRequest, key string, now time.Time) bool {
+	e := l.values.find(tenant, key, now)
+	if req.Repeats == "" || e == nil || e.Filled {
+		return false
+	}
+	isLater := !l.log.continues(tenant, req.Position) || l.log.generation(tenant, key).Epoch > req.Epoch
+	return req.Repeats == Set || (isLater && !e.Loaded)
 }
 
 func (l *leader) isStale(c *writeCall) bool {

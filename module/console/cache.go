@@ -31,6 +31,7 @@ type cacheRow struct {
 	Title, Note string
 	Sized       bool   // Entries and Bytes are known
 	Clear       string // the URL of the action, if there is one
+	Choice      string // what a form sends for an application's cache, as a query
 }
 
 // Reads returns the number of hits and misses.
@@ -90,7 +91,7 @@ func applicationRow(cache admin.Cache, tenant string) cacheRow {
 	query := url.Values{"tenant": {tenant}, "application": {cache.Application}, "name": {cache.Name}}
 	return cacheRow{
 		Cache: cache, Title: cache.Name, Note: "of the application " + cache.Application, Sized: true,
-		Clear: "/cache/application?" + query.Encode(),
+		Clear: "/cache/application?" + query.Encode(), Choice: query.Encode(),
 	}
 }
 

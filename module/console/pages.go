@@ -34,6 +34,10 @@ func (c *console) ownPages() page.Set {
 			{Path: "/nodes", Title: "Nodes", Need: admin.ViewCluster, Live: true, Load: listNodes},
 			{Path: "/tenants", Title: "Tenants", Need: admin.ViewTenant, InUse: c.hasTenants, Load: c.showTenants},
 			{Path: "/cache", Title: "Cache", Need: admin.ManageData, Data: true, Load: c.showCaches},
+			{
+				Path: "/cache/key", Title: "Key", Need: admin.ManageData, Data: true,
+				Load: showCachedKey, Find: findCachedKey,
+			},
 		},
 		Actions: []page.Action{
 			{Path: "/nodes/drain", Need: admin.ManageMembers, Prepare: drain},
@@ -43,6 +47,7 @@ func (c *console) ownPages() page.Set {
 			{Path: "/sessions/logout", Need: admin.ManageData, Prepare: logoutAll},
 			{Path: "/cache/go", Need: admin.ManageCaches, Prepare: purgeGoCache},
 			{Path: "/cache/application", Need: admin.ManageData, Prepare: purgeApplicationCache},
+			{Path: "/cache/key/delete", Need: admin.ManageData, Prepare: deleteCachedKey},
 		},
 	}
 }

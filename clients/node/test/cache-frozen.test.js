@@ -55,12 +55,13 @@ async function startCluster(t) {
  * @param {TestContext} t
  * @param {{ url: string }[]} nodes
  */
-function startServer(t, nodes) {
+function startServer(t, nodes, ignoreErrors = true) {
   const logger = { info() {}, warn() {} };
   const caches = new KlatchCaches({
     application: "test",
     nodes: nodes.map(({ url }) => url),
     discovery: false,
+    ignoreErrors,
     logger,
   });
   t.after(() => caches.close());
@@ -118,4 +119,22 @@ test("with the leader frozen, a set after a miss leaves no old value", async (t)
   );
   nodes[0].child.kill("SIGCONT");
   assert.deepEqual(await readAll("new"), want);
+});
+
+test("by default, a read without a load waits for a frozen leader's successor, and for a node that pauses", async (t) => {
+  const nodes = await startCluster(t);
+  const { caches, cache } = startServer(t, nodes, false);
+  await cache.set("revoked", true);
+  const guess = () =>
+    caches.job(async () => {
+      assert.equal(await cache.get("revoked"), true);
+      await cache.set("guesses", [...((await cache.get("guesses")) ?? []), "wrong"]);
+    });
+
+  for (const { child } of nodes) child.kill("SIGSTOP");
+  setTimeout(() => nodes.forEach(({ child }) => child.kill("SIGCONT")), 1_600);
+  await guess();
+  nodes[0].child.kill("SIGSTOP");
+  await guess();
+  assert.deepEqual(await cache.get("guesses"), ["wrong", "wrong"]);
 });

@@ -18,7 +18,7 @@ const NO_SOCKETS = "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n";
  * return a problem to respond with, and `hold(operation, response)` a promise for which the node's response waits. The
  * call itself waits for `delay(operation, body)`. Without `sockets`, the calls are HTTP requests.
  */
-async function startProcess(t, node, options, { sockets = true } = {}) {
+async function startProcess(t, node, options, { sockets = true, ignoreErrors = false } = {}) {
   const p = { calls: {}, lines: [], url: node.url, fault() {}, hold() {}, delay() {} };
   async function forward(req, res) {
     if (req.url === "/readyz") return res.end("{}");
@@ -41,7 +41,13 @@ async function startProcess(t, node, options, { sockets = true } = {}) {
     sockets ? acceptSocket(upgrade, forward) : upgrade.socket.end(NO_SOCKETS),
   );
   const log = (line) => p.lines.push(line);
-  p.caches = new KlatchCaches({ application: t.name, nodes, discovery: false, logger: { info: log, warn: log } });
+  p.caches = new KlatchCaches({
+    application: t.name,
+    nodes,
+    discovery: false,
+    ignoreErrors,
+    logger: { info: log, warn: log },
+  });
   t.after(() => p.caches.close());
   p.cache = p.caches.create("test", options);
   p.request = (handler) => {

@@ -5,6 +5,7 @@
 const assert = require("node:assert/strict");
 const { after, before, describe, test } = require("node:test");
 const { promiseHooks } = require("node:v8");
+const { WebSocket } = require("ws");
 const { KlatchStore, MemoryStore } = require("connect-klatch");
 const { KlatchCaches, KlatchError } = require("connect-klatch/cache");
 const { DOWN, counted, gate, never, startProcess, stopClock, until } = require("./cache-process.js");
@@ -13,7 +14,7 @@ const { login, startNode, startSite } = require("./site.js");
 const { Scopes } = require("../lib/cache/scopes.js");
 const { grants } = require("../lib/client/grants.js");
 
-const LARGEST = "x".repeat((900 << 10) - 2); // its JSON has two quotes
+const LARGEST = "x".repeat(8 << 20);
 const KILOBYTE = "x".repeat(1_024);
 const SILENT = { info() {}, warn() {} };
 
@@ -22,6 +23,7 @@ before(async () => (node = await startNode()));
 after(() => node.stop());
 
 const startTwo = (t, options) => Promise.all([startProcess(t, node, options), startProcess(t, node, options)]);
+const startQuiet = (t) => startProcess(t, node, {}, { ignoreErrors: true });
 const range = (length) => Array.from({ length }, (_, i) => i);
 
 describe("a write", { timeout: 60_000 }, () => {
@@ -116,11 +118,35 @@ describe("a write", { timeout: 60_000 }, () => {
   test("that fails is reported, and removes the old value later", async (t) => {
     const [a, b] = await startTwo(t);
     for (const p of [a, b]) await p.cache.get("k", () => "old");
+    await b.cache.set("guesses", [1]);
     a.fault = (operation) => ["put", "invalidate"].includes(operation) && DOWN;
     await assert.rejects(a.cache.set("k", "new"), (error) => error instanceof KlatchError && error.status === 503);
-    assert.equal(await a.cache.get("k"), undefined);
+    await assert.rejects(a.cache.set("guesses", [1, 2]), { status: 503 });
+    assert.equal(await a.cache.get("k", () => "loaded"), "loaded");
+    await assert.rejects(a.cache.get("k"), { status: 503 });
     a.fault = () => {};
     await until(async () => (await b.cache.get("k")) === undefined);
+    assert.deepEqual([await a.cache.get("guesses"), await b.cache.get("guesses")], [[1], [1]]);
+  });
+
+  test("that fails to delete removes no value that has been written since", async (t) => {
+    const [a, b] = await startTwo(t);
+    for (const key of ["lock", "code"]) await a.cache.set(key, "old");
+    a.fault = (operation) => ["put", "invalidate"].includes(operation) && DOWN;
+    for (const key of ["lock", "code"]) await assert.rejects(a.cache.delete(key), { status: 503 });
+    await b.cache.delete("lock");
+    await b.cache.set("lock", "next");
+    a.fault = () => {};
+    assert.deepEqual([await a.cache.get("code"), await a.cache.get("lock")], [undefined, "next"]);
+  });
+
+  test("does not expire without a TTL, unlike a load", async (t) => {
+    const p = await startProcess(t, node);
+    const minutes = {};
+    p.delay = (operation, { items }) => items && (minutes[operation] = items[0].ttlMs / 60_000);
+    await p.cache.set("written", 1);
+    await p.cache.get("loaded", () => 1);
+    assert.deepEqual(minutes, { put: 100 * 365 * 24 * 60, fill: 10 });
   });
 
   test("that is stale is sent again after a check, five times at most", async (t) => {
@@ -216,6 +242,34 @@ describe("a set after a miss", { timeout: 60_000 }, () => {
     assert.equal(await b.cache.get("k"), "new");
   });
 
+  for (const removal of ["delete", "invalidateTag"]) {
+    test(`is stored after an earlier ${removal}, unless that has reached what its request has read`, async (t) => {
+      const [a, b] = await startTwo(t, { tags: (_, key) => [key] });
+      for (const read of [() => a.cache.get("read"), () => a.cache.get("read", never)]) {
+        for (const removed of [["code"], ["read", "code"]]) {
+          await Promise.all([b.cache.set("code", "old"), b.cache.set("read", "value")]);
+          await a.request(async () => {
+            await read();
+            for (const key of removed) await b.cache[removal](key);
+            assert.equal(await a.cache.get("code"), undefined);
+            await a.cache.set("code", "new");
+          });
+          assert.equal(await b.cache.get("code"), removed.length === 1 ? "new" : undefined);
+        }
+      }
+    });
+  }
+
+  for (const failing of ["get", "put"]) {
+    test(`is never reached, or fails, if the ${failing} fails`, async (t) => {
+      const p = await startProcess(t, node);
+      p.fault = (operation) => operation === failing && DOWN;
+      const page = p.request(() => p.cache.get("k").then(() => p.cache.set("k", "value")));
+      await assert.rejects(page, (error) => error instanceof KlatchError && error.status === 503);
+      assert.equal(p.calls.put, failing === "put" ? 1 : undefined);
+    });
+  }
+
   test("is stored after a delete that its request has not awaited", async (t) => {
     const [a, b] = await startTwo(t);
     await b.cache.set("k", "old");
@@ -239,8 +293,8 @@ describe("a set after a miss", { timeout: 60_000 }, () => {
   });
 
   for (const failing of ["check", "put"]) {
-    test(`becomes an invalidation, without an error, if the ${failing} fails`, async (t) => {
-      const [a, b] = await startTwo(t);
+    test(`with ignoreErrors, becomes an invalidation if the ${failing} fails`, async (t) => {
+      const [a, b] = [await startQuiet(t), await startProcess(t, node)];
       a.fault = (operation) => operation === failing && DOWN;
       await a.request(async () => {
         assert.equal(await a.cache.get("k"), undefined);
@@ -252,16 +306,16 @@ describe("a set after a miss", { timeout: 60_000 }, () => {
     });
   }
 
-  test("is stored if only its get has failed", async (t) => {
-    const [a, b] = await startTwo(t);
+  test("with ignoreErrors, is stored if only its get has failed", async (t) => {
+    const [a, b] = [await startQuiet(t), await startProcess(t, node)];
     await b.cache.set("k", "old");
     a.fault = (operation) => operation === "get" && DOWN;
     await a.request(() => a.cache.get("k").then(() => a.cache.set("k", "new")));
     assert.equal(await b.cache.get("k"), "new");
   });
 
-  test("returns while the node hangs", async (t) => {
-    const p = await startProcess(t, node);
+  test("with ignoreErrors, returns while the node hangs", async (t) => {
+    const p = await startQuiet(t);
     const released = gate();
     t.after(released.open);
     p.hold = () => p.calls.put > 0 && released;
@@ -375,7 +429,7 @@ describe("a large value", { timeout: 60_000 }, () => {
     HTTP: async (t) => (await startProcess(t, node, {}, { sockets: false })).cache,
   };
   for (const [name, connect] of Object.entries(connections)) {
-    test(`of 900 KiB is shared over ${name}`, async (t) => {
+    test(`of 8 MiB is shared over ${name}`, async (t) => {
       const [a, b] = [await connect(t), await connect(t)];
       await Promise.all([a.set(0, LARGEST), a.set(1, LARGEST), a.set(2, "small"), a.get(3, () => LARGEST)]);
       const values = await Promise.all([b.get(0), b.get(1), b.get(2), b.get(3, never)]);
@@ -386,13 +440,28 @@ describe("a large value", { timeout: 60_000 }, () => {
     });
   }
 
+  test("of over 900 KiB does not travel on the sessions' WebSocket", async (t) => {
+    const [a, b] = [await connections["a WebSocket"](t), await connections["a WebSocket"](t)];
+    await Promise.all([a.get("first"), b.get("first")]);
+    const [sent, emitted] = ["send", "emit"].map((method) => t.mock.method(WebSocket.prototype, method).mock);
+    const value = KILOBYTE.repeat(1_200);
+    await Promise.all([a.set("written", value), a.get("loaded", () => value)]);
+    assert.ok((await b.get("written")) === value && (await b.get("loaded", never)) === value);
+    const sizes = [...sent.calls, ...emitted.calls].flatMap((call) => call.arguments.map((data) => data?.length ?? 0));
+    assert.ok(sizes.length > 0 && Math.max(...sizes) < 1_000, `the messages have ${sizes} bytes`);
+  });
+
   test("beyond that cannot be set, and removes the old one", async (t) => {
     const [a, b] = await startTwo(t);
     await b.cache.set("k", "old");
-    await assert.rejects(a.cache.set("k", `${LARGEST}x`), { name: "RangeError", message: /over 900 KiB/ });
+    const [value, refusal] = [LARGEST + KILOBYTE, { name: "RangeError", message: /over 8 MiB/ }];
+    await assert.rejects(a.cache.set("k", value), refusal);
     assert.equal(await b.cache.get("k"), undefined);
-    await b.request(() => b.cache.get("k").then(() => b.cache.set("k", `${LARGEST}x`)));
-    assert.equal(b.lines.filter((line) => line.includes("over 900 KiB")).length, 1);
+    await assert.rejects(
+      b.request(() => b.cache.get("k").then(() => b.cache.set("k", value))),
+      refusal,
+    );
+    assert.equal(b.lines.filter((line) => line.includes("over 8 MiB")).length, 1);
   });
 });
 

@@ -250,7 +250,7 @@ describe("the cache", { concurrency: 4, timeout: 60_000 }, () => {
 
   test("a value that is too large to share stays in the process, and is still invalidated", async (t) => {
     const [a, b] = await startTwo(t);
-    const large = "x".repeat(1_000_000);
+    const large = "x".repeat(9_000_000);
     await a.cache.get("k", () => large);
     assert.equal(await a.cache.get("k", never), large);
     assert.equal(await b.cache.get("k", () => "own"), "own");
@@ -262,7 +262,7 @@ describe("the cache", { concurrency: 4, timeout: 60_000 }, () => {
     const [a, b, c] = await Promise.all([startProcess(t), startProcess(t), startProcess(t)]);
     const filled = gate();
     a.hold = (operation) => operation === "fill" && filled.open();
-    await a.cache.get("k", () => "x".repeat(1_000_000));
+    await a.cache.get("k", () => "x".repeat(9_000_000));
     await filled;
     const slow = slowLoad("slow");
     const loading = b.cache.get("k", slow);

@@ -2,7 +2,7 @@
 
 const { setTimeout: sleep } = require("node:timers/promises");
 const { LRUCache } = require("lru-cache");
-const { checkOption } = require("../client/errors.js");
+const { KlatchError, checkOption } = require("../client/errors.js");
 const { Flight } = require("./flight.js");
 const { decode, encode } = require("./json.js");
 const { Misses } = require("./misses.js");
@@ -10,7 +10,9 @@ const { unlessOverdue } = require("./overdue.js");
 const { Scopes, textOf } = require("./scopes.js");
 const { textOfHit, toItem } = require("./values.js");
 
-const MAX_TTL_MS = 28 * 86_400_000; // the nodes forget invalidations soon after that
+const MAX_TTL_MS = 100 * 365 * 86_400_000; // stands for a value that does not expire
+const LOAD_TTL_MS = 600_000;
+const MAX_ROUNDS = 5; // of a read whose node does not know this process's position
 const POLL_MS = 100; // the least time between two gets that find all of their keys pending
 const PEER_WAIT_MS = 4_000; // the longest that a node waits for an unreachable peer
 const ENTRY_BYTES = 300; // the approximate memory of an entry, without its key, value and scopes
@@ -33,7 +35,8 @@ class Entry {
 /** One named cache. index.d.ts documents its options and methods. */
 class Cache {
   #name;
-  #ttlMs;
+  #ttlMs; // undefined unless the application has set one
+  #ignoresErrors;
   #tags;
   #scopes;
   #entries; // by the text of the key
@@ -47,12 +50,13 @@ class Cache {
   #logger;
   #hasWarned = false; // of a value that is too large to set
 
-  constructor(application, name, parts, { ttl = 600, tags = () => [], maxBytes = 64 << 20, ...unknown } = {}) {
+  constructor(application, name, parts, { ttl, tags = () => [], maxBytes = 64 << 20, ...unknown } = {}) {
     checkOption(Object.keys(unknown).length === 0, `unknown option ${Object.keys(unknown)}`);
     checkOption(typeof tags === "function", "tags must be a function that returns an array");
     checkOption(Number.isSafeInteger(maxBytes) && maxBytes > 0, "maxBytes must be a positive integer");
     this.#name = name;
-    this.#ttlMs = toMilliseconds(ttl);
+    this.#ttlMs = ttl === undefined ? undefined : toMilliseconds(ttl);
+    this.#ignoresErrors = parts.ignoreErrors;
     this.#tags = tags;
     this.#scopes = new Scopes(application, name);
     this.#entries = new LRUCache({ maxSize: maxBytes, sizeCalculation: sizeOf });
@@ -74,11 +78,11 @@ class Cache {
     const { firstCheck } = request;
     if (!rides && !(check.ended && firstCheck.ended)) await Promise.all([check.done, firstCheck.done]);
     const hit = this.#hit(id, check);
-    if (hit) return decode(hit.text);
+    if (hit) return open(hit, request);
     if (!load) return this.#find(id, request, check);
     const loadMany = async () => new Map([[key, await load(key)]]);
     const entries = await this.#read(new Map([[id, key]]), request, check, firstCheck, loadMany);
-    return decode(entries.get(id).text);
+    return open(entries.get(id), request);
   }
 
   async getMany(keys, load) {
@@ -91,7 +95,7 @@ class Cache {
     const { firstCheck } = request;
     if (!rides && !(check.ended && firstCheck.ended)) await Promise.all([check.done, firstCheck.done]);
     const entries = await this.#read(new Map(pairs), request, check, firstCheck, load);
-    return new Map(pairs.map(([id, key]) => [key, decode(entries.get(id).text)]));
+    return new Map(pairs.map(([id, key]) => [key, open(entries.get(id), request)]));
   }
 
   async set(key, value, options = {}) {
@@ -99,23 +103,20 @@ class Cache {
     const { ttl, ...unknown } = options;
     checkOption(Object.keys(unknown).length === 0, `unknown option ${Object.keys(unknown)}`);
     const id = textOf("key", key);
-    const ttlMs = ttl === undefined ? this.#ttlMs : toMilliseconds(ttl);
+    const ttlMs = ttl === undefined ? (this.#ttlMs ?? MAX_TTL_MS) : toMilliseconds(ttl);
     const scopes = [this.#scopes.all, this.#scopes.ofKey(id), ...this.#tagsOf(value, key)];
     const item = toItem({ key: scopes[1], text: encode(value), tags: scopes.slice(2), ttlMs });
     const request = this.#requests.current();
     const miss = request.misses?.take(scopes, request.firstCheck);
-    if (!item) this.#warnOfSize();
-    if (miss) {
-      // This set may be the end of a read, which must neither fail nor wait in an outage. But a node that still replies
-      // to checks is only waiting for a peer that hangs, and other servers have the old value until it is done.
-      const ended = Promise.allSettled([this.#setAfterMiss(id, item, miss)]);
-      if (!(await unlessOverdue(ended)) && (await this.#checks.probe())) await unlessOverdue(ended, PEER_WAIT_MS);
-    } else if (item) {
-      await this.#write(id, { op: "set" }, item);
-    } else {
+    if (!miss) request.removeRead([scopes[1]]);
+    if (!item) {
+      this.#warnOfSize();
       await this.delete(key);
       throw new RangeError(this.#tooLarge());
     }
+    if (!miss) await this.#write(id, { op: "set" }, item);
+    else if (!this.#ignoresErrors) await this.#setAfterMiss(id, item, miss, request);
+    else await this.#setQuietly(id, item, miss, request);
   }
 
   async delete(key) {
@@ -156,36 +157,54 @@ class Cache {
   /** Records that a request has itself deleted or invalidated scopes. */
   #noteChange(request, scopes) {
     request.check = undefined;
+    request.removeRead(scopes);
     if (request.firstCheck) (request.misses ??= new Misses()).noteChange(scopes, () => this.#checks.of(request));
   }
 
   /** Returns the status of a write. One that fails is retried as an invalidation, so that the old value goes. */
   async #write(id, header, item, purges) {
+    const repeats = header.op === "delete" ? { repeats: "delete", ...this.#checks.position() } : { repeats: "set" };
     this.#entries.delete(id);
     try {
       return await this.#writes.write({ cache: this.#name, ...header }, { item, purges });
     } catch (error) {
-      this.#invalidations.retryLater([item.key], this.#scopes.all);
+      this.#invalidations.retryLater([item.key], this.#scopes.all, repeats);
       throw error;
     } finally {
       this.#entries.delete(id); // a get may have been in flight
     }
   }
 
-  /** Without an `item`, the value is too large. */
-  async #setAfterMiss(id, item, { since, failed }) {
+  async #setAfterMiss(id, item, { since, item: { epoch, purges } }, request) {
     if (!since.ended) await since.done;
-    if ((failed && !(await this.#checks.probe())) || !since.purges || since.purges !== this.#checks.purges) {
-      this.#invalidations.retryLater([this.#scopes.ofKey(id)], this.#scopes.all);
-    } else if (item) {
-      await this.#write(id, { op: "put", afterMiss: true, since: since.epoch }, item, since.purges);
-    } else {
-      await this.delete(id);
+    const header = { op: "put", afterMiss: true };
+    if (since.purges && since.purges === (purges ?? since.purges)) header.since = since.epoch;
+    if (purges && (header.since === undefined || (epoch > header.since && request.knowsReads))) {
+      item.missed = epoch;
+      if (header.since !== undefined) header.read = [...request.read];
     }
+    const status = await this.#write(id, header, item, purges ?? since.purges);
+    if (status === "dropped") request.addRead([item.key]); // an old load, whose parts the next one may use again
+    else request.removeRead([item.key]);
+  }
+
+  /**
+   * Ends a read that neither fails nor waits in an outage. But a node that still replies to checks is only waiting for a
+   * peer that hangs, and other servers have the old value until it is done.
+   */
+  async #setQuietly(id, item, miss, request) {
+    const invalidate = () => this.#invalidations.retryLater([item.key], this.#scopes.all);
+    const set = async () => {
+      if (miss.item.failed && !(await this.#checks.probe())) invalidate();
+      else await this.#setAfterMiss(id, item, miss, request).catch(invalidate);
+      return true;
+    };
+    const ended = set();
+    if (!(await unlessOverdue(ended)) && (await this.#checks.probe())) await unlessOverdue(ended, PEER_WAIT_MS);
   }
 
   #tooLarge() {
-    return `klatch: a value of over 900 KiB, or with over 256 tags, cannot be set in the cache ${this.#name}`;
+    return `klatch: a value of over 8 MiB, or with over 256 tags, cannot be set in the cache ${this.#name}`;
   }
 
   /** Logs even if `set` throws, because Keyv swallows the error. */
@@ -203,23 +222,39 @@ class Cache {
   /** Returns the owner's value of a key, for a read without a load function. */
   async #find(id, request, check) {
     const scopes = [this.#scopes.all, this.#scopes.ofKey(id)];
-    const [write] = check.purges ? this.#writes.inFlight([scopes[1]]) : [];
-    let failed = false;
+    const [write] = check.purges || !this.#ignoresErrors ? this.#writes.inFlight([scopes[1]]) : [];
+    let item;
     if (write) {
-      failed = !(await unlessOverdue(write).catch(() => undefined));
+      const ended = await (this.#ignoresErrors ? unlessOverdue(write) : write).catch(() => undefined);
       // A delete that the request has not awaited may just have ended. It must not drop the set after this miss.
-      if (!failed) check = this.#checks.of(request);
+      if (ended) check = this.#checks.of(request);
+      else item = { failed: true };
       await check.done;
     }
-    if (!failed) {
-      const [item] = await this.#owners.get(this.#name, [scopes[1]], check);
-      const entry = this.#entryOf(item, scopes);
-      if (entry && this.#isValid(entry)) this.#entries.set(id, entry);
-      if (entry) return decode(entry.text);
-      failed = Boolean(item.failed);
-    }
-    (request.misses ??= new Misses()).add(scopes[1], { check, failed });
+    item ??= (await this.#owners.get(this.#name, [scopes[1]], check))[0];
+    if (!this.#ignoresErrors && !this.#isCertain(item, scopes)) item = await this.#insist(scopes);
+    const entry = this.#entryOf(item, scopes);
+    if (entry && this.#isValid(entry)) this.#entries.set(id, entry);
+    if (entry) return open(entry, request);
+    (request.misses ??= new Misses()).add(scopes[1], { check, item });
     return undefined;
+  }
+
+  /** Reports whether an item is a hit that this process may use, or a miss whose epoch a set can refer to. */
+  #isCertain({ status, tags = [], epoch, purges }, scopes) {
+    if (status === "hit") return !this.#invalidations.haveFailed([...scopes, ...tags]);
+    return epoch !== undefined && purges === this.#checks.purges;
+  }
+
+  /** Returns a certain item, or throws. */
+  async #insist(scopes) {
+    for (let round = 0; round < MAX_ROUNDS; round++) {
+      await this.#invalidations.retryNow();
+      if (round > 0) await this.#checks.refresh(); // a node has responded, but does not know this process's position
+      const item = await this.#owners.insist(this.#name, scopes[1]);
+      if (this.#isCertain(item, scopes)) return item;
+    }
+    throw new KlatchError(503, "unavailable", "the cache's nodes keep changing");
   }
 
   /** Returns the entry of a key, if a request with this check may use it. */
@@ -368,7 +403,7 @@ class Cache {
     const { tags = [], purges, epoch = 0, ttlMs } = item;
     const scopes = [...keyScopes, ...tags];
     if (this.#invalidations.haveFailed(scopes)) return undefined;
-    return new Entry(text, scopes, item.private ? undefined : purges, epoch, Math.min(ttlMs, this.#ttlMs));
+    return new Entry(text, scopes, item.private ? undefined : purges, epoch, Math.min(ttlMs, this.#ttlMs ?? ttlMs));
   }
 
   /** Runs the load function, and ends the flights. */
@@ -388,9 +423,10 @@ class Cache {
     // An owner may write a private key without a purge, so it could not tell that a write has overtaken the load.
     const shared = flights.filter((flight) => !flight.private);
     if (shared.length === 0 || firstCheck.purges !== this.#checks.purges) return;
+    const ttlMs = this.#ttlMs ?? LOAD_TTL_MS;
     const results = shared.map(({ id, scopes, entry, undecodable }) => {
       const onConflict = undecodable ? undefined : () => this.#entries.peek(id) === entry && this.#entries.delete(id);
-      return { key: scopes[1], text: entry?.text, tags: entry?.scopes.slice(2), ttlMs: this.#ttlMs, onConflict };
+      return { key: scopes[1], text: entry?.text, tags: entry?.scopes.slice(2), ttlMs, onConflict };
     });
     await this.#owners.fill(this.#name, firstCheck, results);
   }
@@ -402,7 +438,7 @@ class Cache {
     return flights.map(({ key, id, scopes, private: isPrivate }) => {
       const all = [...scopes, ...this.#tagsOf(values.get(id), key)];
       const purges = isPrivate ? undefined : firstCheck.purges;
-      return new Entry(encode(values.get(id)), all, purges, firstCheck.epoch, this.#ttlMs);
+      return new Entry(encode(values.get(id)), all, purges, firstCheck.epoch, this.#ttlMs ?? LOAD_TTL_MS);
     });
   }
 
@@ -431,6 +467,12 @@ class Cache {
     if (this.#flights.get(flight.id) === flight) this.#flights.delete(flight.id);
     flight.wake();
   }
+}
+
+/** Returns a copy of an entry's value for a request. */
+function open(entry, request) {
+  request.addRead(entry.scopes);
+  return decode(entry.text);
 }
 
 function toMilliseconds(ttl) {

@@ -168,8 +168,8 @@ class Checks {
 
   /** Returns the epochs of a get or a fill. A get that no fill follows has no `firstCheck`. */
   position(firstCheck) {
-    const { source, epoch } = this.purges;
-    return { source, epoch, since: firstCheck?.purges === this.purges ? firstCheck.epoch : undefined };
+    const { source, epoch } = this.purges ?? {};
+    return { source, epoch, since: firstCheck?.purges === this.purges ? firstCheck?.epoch : undefined };
   }
 
   close() {

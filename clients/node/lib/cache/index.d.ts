@@ -14,6 +14,11 @@ export interface KlatchCachesOptions extends ConnectionOptions {
    * tests, every read runs its load, and invalidations succeed.
    */
   store?: { health(): unknown };
+  /**
+   * Makes a `get` without a load function miss within a second if klatch is down, and a `set` after a miss succeed
+   * without storing anything. Leave it off if the cache has counters, locks or revoked tokens. Default: false.
+   */
+  ignoreErrors?: boolean;
 }
 
 /** A key or a tag. Only its text counts: `7` and `"7"` are the same, but `"07"` is another. */
@@ -40,7 +45,7 @@ export type Json<T> = unknown extends T
 export type Tag = Key | null | undefined;
 
 export interface CacheOptions<V, K extends Key = Key> {
-  /** How long a value is kept, in seconds. Default: 600. Values are never kept for more than 28 days. */
+  /** How long a value is kept, in seconds. By default, a load's result is kept for 600, and a set does not expire. */
   ttl?: number;
   /** Returns the tags of a value, for `invalidateTag`. It is also called for `null` and `undefined`. */
   tags?: (value: V, key: K) => readonly Tag[] | null | undefined;
@@ -71,8 +76,8 @@ export class KlatchCaches {
   /** Adds a cache. Its name has at most 128 bytes, and must be unique within this instance. */
   create<V = unknown, K extends Key = Key>(name: string, options?: CacheOptions<V, K>): Cache<V, K>;
   /**
-   * Adds a cache, as a storage adapter for Keyv, cache-manager or NestJS's CacheModule. A value without a TTL is kept
-   * for up to 28 days. Use the middleware too, so that a `set` after a miss cannot undo a concurrent `delete`. Each of
+   * Adds a cache, as a storage adapter for Keyv, cache-manager or NestJS's CacheModule. A value without a TTL does not
+   * expire. Use the middleware too, so that a `set` after a miss cannot undo a concurrent `delete`. Each of
    * Keyv's namespaces needs an adapter of its own.
    */
   createKeyvStore(name: string, options?: Pick<CacheOptions<unknown>, "maxBytes">): KeyvStore;
@@ -98,7 +103,7 @@ export interface Cache<V, K extends Key = Key> {
    * Rejects only if the load fails or its result is refused, which is not cached. If klatch is down, it calls `load`.
    */
   get(key: K, load: (key: K) => V | PromiseLike<V>): Promise<Json<V>>;
-  /** Returns the value of a key, or `undefined` if it has none or klatch is down. */
+  /** Returns the value of a key, or `undefined` if it has none. If klatch is down, it rejects after the `timeout`. */
   get(key: K): Promise<Json<V> | undefined>;
   /**
    * Like `get`, for many keys. `load` gets those that are missing, and may be called more than once. The result has all
@@ -110,10 +115,10 @@ export interface Cache<V, K extends Key = Key> {
   ): Promise<Map<K, Json<V> | undefined>>;
   /**
    * Replaces the value of a key, on all servers. `ttl` is in seconds, and defaults to the cache's. It fails like
-   * `invalidate`. A value of over 900 KiB or with over 256 tags deletes the key, and rejects with a RangeError.
+   * `invalidate`. A value of over 8 MiB or with over 256 tags deletes the key, and rejects with a RangeError.
    *
    * After the same request's `get` has missed the key, the value may come from an old row. The key then stays empty if
-   * somebody else has deleted or invalidated it meanwhile. Such a set rejects neither for an outage nor for its size.
+   * somebody else has deleted or invalidated it meanwhile.
    */
   set(key: K, value: V, options?: { ttl?: number }): Promise<void>;
   /** Like `invalidate`, but reports whether the key had a value. Of concurrent callers, only one gets true. */
@@ -131,7 +136,7 @@ export interface Cache<V, K extends Key = Key> {
   invalidateAll(): Promise<void>;
 }
 
-/** A storage adapter for Keyv 5 and 6. It has no iterator, because the nodes know only the hashes of keys. */
+/** A storage adapter for Keyv 5 and 6. Its iterator throws, because the nodes know only the hashes of keys. */
 export interface KeyvStore {
   opts: object;
   namespace?: string | undefined;
@@ -142,7 +147,8 @@ export interface KeyvStore {
   set(key: string, value: any, ttl?: number): Promise<boolean>;
   setMany(entries: { key: string; value: any; ttl?: number }[]): Promise<any>;
   delete(key: string): Promise<boolean>;
-  deleteMany(keys: string[]): Promise<boolean>;
+  deleteMany(keys: string[]): Promise<any>;
+  iterator(): never;
   clear(): Promise<void>;
   on(event: string, listener: (...args: any[]) => void): this;
 }

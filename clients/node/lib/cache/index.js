@@ -29,8 +29,9 @@ class KlatchCaches {
   #names = new Set();
   #parts;
 
-  constructor({ application, store, ...connection } = {}) {
+  constructor({ application, store, ignoreErrors = false, ...connection } = {}) {
     checkName("application", application);
+    checkOption(typeof ignoreErrors === "boolean", "ignoreErrors must be true or false");
     if (store === undefined) {
       this.#ownClient = new Client(connection);
     } else {
@@ -47,6 +48,7 @@ class KlatchCaches {
       owners,
       invalidations: new Invalidations(client, application, checks),
       writes: new Writes(client, application, checks, owners),
+      ignoreErrors: ignoreErrors || !client,
       logger: client?.logger,
     };
   }

@@ -14,10 +14,10 @@ class Invalidations {
   #client;
   #application;
   #checks;
-  #failed = new Map(); // for each scope, a symbol that stands for its last failure
+  #failed = new Map(); // by the JSON of a call's further fields, a Map from each scope to a symbol for its last failure
   #timer; // set from the first failure until all retries have succeeded
   #closed = false;
-  #batches = new Batches({ calls: MAX_CALLS, items: MAX_SCOPES }, (_, scopes) => this.#call(scopes));
+  #batches = new Batches({ calls: MAX_CALLS, items: MAX_SCOPES }, (fields, scopes) => this.#call(fields, scopes));
 
   /** Without a `client`, all invalidations succeed. */
   constructor(client, application, checks) {
@@ -28,27 +28,44 @@ class Invalidations {
 
   /** Reports whether one of the scopes has an invalidation that no node has acknowledged yet, and that has failed. */
   haveFailed(scopes) {
-    return this.#failed.size > 0 && scopes.some((scope) => this.#failed.has(scope));
+    return this.#failed.size > 0 && this.#failed.values().some((failed) => scopes.some((scope) => failed.has(scope)));
   }
 
   /** Invalidates scopes of the cache whose own scope is `all`. It throws if that fails. */
   async invalidate(scopes, all) {
     try {
-      await this.#batches.add(null, scopes);
+      await this.#batches.add({}, scopes);
     } catch (error) {
       this.retryLater(scopes, all);
       throw error;
     }
   }
 
-  /** Uses no value with these scopes until they have been invalidated in the background. */
-  retryLater(scopes, all) {
+  /**
+   * Uses no value with these scopes until they have been invalidated in the background. If that stands in for a write,
+   * `fields` has `repeats`; see docs/contributing/cache-protocol.md#invalidations.
+   */
+  retryLater(scopes, all, fields = {}) {
     if (!this.#client) return;
-    const failure = Symbol("failure");
-    for (const scope of this.#failed.size + scopes.length > MAX_FAILED ? [all] : scopes) {
-      this.#failed.set(scope, failure);
+    if (this.#count() + scopes.length > MAX_FAILED) {
+      if (fields.repeats === "set") return; // that is no reason to erase all counters
+      [scopes, fields] = [[all], {}];
     }
+    const failed = this.#failed.getOrInsert(JSON.stringify(fields), new Map());
+    const failure = Symbol("failure");
+    for (const scope of scopes) failed.set(scope, failure);
     if (!this.#timer) this.#scheduleRetry();
+  }
+
+  /** Sends the invalidations that have failed so far. It throws if they fail again. */
+  async retryNow() {
+    for (const [fields, failed] of [...this.#failed]) {
+      const batch = new Map(failed);
+      await this.#batches.add(JSON.parse(fields), [...batch.keys()]);
+      // A scope that has failed again meanwhile stays, because the data may have changed after this retry.
+      for (const [scope, failure] of batch) if (failed.get(scope) === failure) failed.delete(scope);
+      if (failed.size === 0 && this.#failed.get(fields) === failed) this.#failed.delete(fields);
+    }
   }
 
   /** Stops the retries. */
@@ -57,12 +74,16 @@ class Invalidations {
     clearTimeout(this.#timer);
     if (this.#failed.size === 0) return;
     this.#client.logger.warn(
-      `klatch: ${this.#failed.size} failed invalidations may be lost, so other servers may keep the old values`,
+      `klatch: ${this.#count()} failed invalidations may be lost, so other servers may keep the old values`,
     );
   }
 
-  async #call(scopes) {
-    const body = { scopes };
+  #count() {
+    return this.#failed.values().reduce((sum, failed) => sum + failed.size, 0);
+  }
+
+  async #call(fields, scopes) {
+    const body = { ...fields, scopes };
     const options = { body, affinity: this.#application, write: false, slack: SETTLE_MS, carrier: this.#checks };
     let response;
     try {
@@ -82,13 +103,7 @@ class Invalidations {
 
   async #retry() {
     try {
-      while (this.#failed.size > 0 && !this.#closed) {
-        const batch = [...this.#failed].slice(0, MAX_SCOPES);
-        const scopes = batch.map(([scope]) => scope);
-        await this.#batches.add(null, scopes);
-        // A scope that has failed again meanwhile stays, because the data may have changed after this retry.
-        for (const [scope, failure] of batch) if (this.#failed.get(scope) === failure) this.#failed.delete(scope);
-      }
+      while (this.#failed.size > 0 && !this.#closed) await this.retryNow();
       this.#timer = undefined;
     } catch {
       this.#scheduleRetry(); // the callers have had the first error, and the client logs an outage

@@ -2,15 +2,14 @@
 
 const { checkOption } = require("../client/errors.js");
 
-const FOREVER = Infinity; // as long as a cache keeps anything
-
 /**
  * A storage adapter for Keyv 5 and 6 (https://keyv.org), and so for cache-manager and NestJS's CacheModule.
  *
  * Keyv assigns `namespace`, which is part of each key, and is each value's tag. So `clear` spares other namespaces.
  */
 class KeyvStore {
-  opts = {}; // Keyv's interface requires it
+  opts = { dialect: "redis" }; // Keyv 5 calls the iterator only of the dialects that it knows
+  #isUnderKeyv6 = false;
   /** @type {string | undefined} */
   #namespace;
   #cache;
@@ -19,7 +18,13 @@ class KeyvStore {
   constructor(createCache) {
     /** @type {(value: unknown, key: string) => string[]} */
     const tags = (value, key) => [JSON.parse(key)[0]];
-    this.#cache = createCache({ ttl: FOREVER, tags });
+    this.#cache = createCache({ tags });
+  }
+
+  /** Only Keyv 6 looks for this. Without a result, it takes this adapter for one of Keyv 5, and converts the TTLs. */
+  get capabilities() {
+    this.#isUnderKeyv6 = true;
+    return undefined;
   }
 
   get namespace() {
@@ -60,7 +65,7 @@ class KeyvStore {
    */
   async set(key, value, ttl) {
     if (ttl && ttl < 0) await this.delete(key);
-    else await this.#cache.set(this.#keyOf(key), value, { ttl: ttl ? ttl / 1000 : FOREVER });
+    else await this.#cache.set(this.#keyOf(key), value, { ttl: ttl ? ttl / 1000 : undefined });
     return true;
   }
 
@@ -75,12 +80,18 @@ class KeyvStore {
   }
 
   /**
-   * Reports whether one of the keys had a value, as Keyv's adapter for Redis does.
+   * Reports for each key whether it had a value. Keyv 5 expects whether any had one.
    *
    * @param {string[]} keys
    */
   async deleteMany(keys) {
-    return (await Promise.all(keys.map((key) => this.delete(key)))).includes(true);
+    const deleted = await Promise.all(keys.map((key) => this.delete(key)));
+    return this.#isUnderKeyv6 ? deleted : deleted.includes(true);
+  }
+
+  /** Without this method, Keyv would take the cache for empty. */
+  iterator() {
+    throw new TypeError("klatch: a cache cannot list its keys, because the nodes know only their hashes");
   }
 
   async clear() {

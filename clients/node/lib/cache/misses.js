@@ -4,7 +4,8 @@ const MAX_SCOPES = 32_768; // a request that streams for hours forgets its oldes
 
 /**
  * @typedef {InstanceType<typeof import("./check.js").Check>} Check
- * @typedef {{ check: Check, failed: boolean }} Miss `check` is the one that has covered the read
+ * @typedef {{ check: Check, item: { failed?: boolean, epoch?: number, purges?: object } }} Miss `check` is the one that
+ * has covered the read, and `item` the node's response
  */
 
 /**
@@ -40,14 +41,14 @@ class Misses {
   }
 
   /**
-   * Forgets the miss of a key that is being set. Returns the check after which deletes count, and whether klatch has
-   * failed the read; or undefined if there was no miss.
+   * Forgets the miss of a key that is being set. Returns the check after which deletes count, and the miss's
+   * item; or undefined if there was no miss.
    *
    * @param {string[]} scopes of the cache, the key and the value's tags
    * @param {Check | undefined} firstCheck of the request, unless that has ended long ago
    */
   take(scopes, firstCheck) {
-    const forgotten = this.#hasForgotten && firstCheck ? { check: firstCheck, failed: false } : undefined;
+    const forgotten = this.#hasForgotten && firstCheck ? { check: firstCheck, item: {} } : undefined;
     const miss = this.#misses.get(scopes[1]) ?? forgotten;
     if (!miss) return undefined;
     this.#misses.delete(scopes[1]);
@@ -57,7 +58,7 @@ class Misses {
     for (const check of changed.map((scope) => this.#changes.get(scope))) {
       if (check && check.serial > since.serial) since = check;
     }
-    return { since, failed: miss.failed };
+    return { since, item: miss.item };
   }
 }
 

@@ -1,23 +1,26 @@
 "use strict";
 
 const { createHash } = require("node:crypto");
+const { KlatchError } = require("../client/errors.js");
 const { VALUES_TYPE } = require("../client/values.js");
 const { Batches } = require("./batches.js");
 const { OVERDUE_MS, unlessOverdue, whenOverdue } = require("./overdue.js");
-const { MAX_KEYS, sizeOfItem, toItem } = require("./values.js");
+const { MAX_KEYS, MAX_SOCKET_BYTES, isLarge, sizeOfItem, toItem } = require("./values.js");
 
 const WAIT_MS = 1_000; // how long a node lets a get wait for another process's load
+const LARGE_MS = 3_000; // takes the place of OVERDUE_MS for a large value
 const RIDE_MS = 200; // how long a check waits for the get that carries it, before it makes a call of its own
 
 // The caches share their connections with the sessions, which must not queue behind a flood of misses.
 const MAX_CALLS = 8; // of gets, and again of fills
+const MAX_LARGE = 2; // the gets of one large value each
 const MAX_WAITING = 16; // the gets that wait for another process's load; they do not count towards MAX_CALLS
 const QUEUE_MS = 3_000; // a fill that has waited this long for its turn is skipped
 
 const FAILED = { status: "load", private: true, failed: true };
 const UNCHECKED = { again: true }; // the node could not make the check that the get has carried
 
-/** Makes the calls to the owners of keys, through any node. No method throws: without an owner, the caller loads. */
+/** Makes the calls to the owners of keys, through any node. Only `insist` throws: the other callers can load. */
 class Owners {
   #client;
   #application;
@@ -25,6 +28,10 @@ class Owners {
   #waiting = 0;
   #filling = new Map(); // by the scope of a key, a promise that resolves when its fills have ended
   #gets = new Batches({ calls: MAX_CALLS, items: MAX_KEYS, failed: FAILED }, (...batch) => this.#sendGets(...batch));
+  #large = new Batches({ calls: MAX_LARGE, items: 1 }, (header, keys) => this.#sendAlone(this.#large, header, keys));
+  #insisted = new Batches({ calls: MAX_CALLS, items: MAX_KEYS }, (...batch) =>
+    this.#sendAlone(this.#insisted, ...batch),
+  );
   #fills = new Batches({ calls: MAX_CALLS, items: MAX_KEYS, sizeOf: ({ item }) => sizeOfItem(item) }, (...batch) =>
     this.#sendFills(...batch),
   );
@@ -36,7 +43,7 @@ class Owners {
   }
 
   /**
-   * Returns an item for each scope in `keys`, whose `status` is "hit", "load" or "pending". A hit has the `purges` to
+   * Returns an item for each scope in `keys`, whose `status` is "hit", "load" or "pending". It has the `purges` to
    * which its epoch belongs. If `check` has not ended, the get carries it. A get that no fill follows has no
    * `firstCheck`. With `wait`, the node may wait for up to a second for another process's load.
    */
@@ -44,12 +51,30 @@ class Owners {
     const stopTimer = check.ended ? undefined : whenOverdue(() => this.#checks.conclude(check), RIDE_MS);
     const fills = this.filling(keys);
     if (fills) await fills;
-    const items = await this.#getOnce(cache, keys, check, firstCheck, wait);
+    let items = await this.#getOnce(cache, keys, check, firstCheck, wait);
     stopTimer?.();
+    if (items.some(isOmitted)) {
+      const header = { cache, optional: true, ...this.#checks.position(firstCheck) };
+      const getLarge = async (key) =>
+        (await unlessOverdue(this.#getLarge(header, key), LARGE_MS).catch(() => {})) ?? FAILED;
+      items = await Promise.all(items.map((item, i) => (isOmitted(item) ? getLarge(keys[i]) : item)));
+    }
+    if (!items.some((item) => item.again)) return items;
     const again = keys.filter((_, i) => items[i].again);
-    if (again.length === 0) return items;
     const others = (await this.get(cache, again, check, firstCheck, false)).values();
     return items.map((item) => (item.again ? others.next().value : item));
+  }
+
+  /** Like `get`, for one key of a read that has no fallback. It waits for the client's timeout, and then throws. */
+  async insist(cache, key) {
+    await Promise.all(this.fillsOf([key]));
+    for (;;) {
+      const { purges } = this.#checks;
+      const header = { cache, ...this.#checks.position() };
+      const [item] = await this.#insisted.add({ ...header, maxBytes: MAX_SOCKET_BYTES }, [key]);
+      if (isOmitted(item)) return this.#getLarge(header, key);
+      if (!isLeftOut(item)) return { ...item, purges };
+    }
   }
 
   /**
@@ -91,12 +116,12 @@ class Owners {
   async #getOnce(cache, keys, check, firstCheck, wait) {
     if (check.ended && !check.purges) return keys.map(() => FAILED);
     const { purges } = this.#checks;
-    const header = { cache, ...this.#checks.position(firstCheck) };
+    const header = { cache, maxBytes: MAX_SOCKET_BYTES, ...this.#checks.position(firstCheck) };
     let items;
     if (!check.ended) items = await this.#getWithCheck(header, keys, check, firstCheck);
     else if (wait && keys.length <= MAX_KEYS && this.#waiting < MAX_WAITING) items = await this.#wait(header, keys);
     else items = await this.#gets.add(header, keys);
-    for (const item of items) if (item.status === "hit") item.purges = purges;
+    for (const item of items) if (item.epoch !== undefined) item.purges = purges;
     return items;
   }
 
@@ -128,39 +153,65 @@ class Owners {
       this.#gets.failWaiting();
       return keys.map(() => FAILED);
     }
-    // "pending" also stands for a value for which the other hits have left no room.
-    const hasHit = items.some(({ status }) => status === "hit");
     for (const item of items) {
-      item.again = hasHit && item.status === "pending";
+      item.again = isLeftOut(item);
       item.check = response.check;
     }
     return items;
   }
 
+  async #getLarge(header, key) {
+    const { purges } = this.#checks;
+    const [item] = await this.#large.add({ ...header, bypassSocket: true }, [key]);
+    return { ...item, purges: header.source === purges?.source ? purges : undefined };
+  }
+
+  /** Sends a get that carries no check. If that fails, so do the gets that wait in `batches`. */
+  async #sendAlone(batches, { optional = false, bypassSocket, ...header }, keys) {
+    try {
+      const items = itemsOf(await this.#send("get", { ...header, keys, version: 2 }, { optional, bypassSocket }), keys);
+      if (!items) throw new KlatchError(500, "unexpected-response", "the response to a get is malformed");
+      return items;
+    } catch (error) {
+      if (!optional) batches.failWaiting(error);
+      throw error;
+    }
+  }
+
   async #sendFills(header, all) {
     const fills = all.filter(({ queued }) => performance.now() - queued < QUEUE_MS);
     if (fills.length === 0) return [];
-    const response = await this.#call("fill", { ...header, items: fills.map(({ item }) => item), version: 2 });
+    const items = fills.map(({ item }) => item);
+    const response = await this.#call("fill", { ...header, items, version: 2 }, { bypassSocket: isLarge(items) });
     const conflicts = new Set(response?.body?.conflicts);
     for (const { item, onConflict } of fills) if (conflicts.has(item.key)) onConflict?.();
     return [];
   }
 
   #callGet(body, overdueMs, carrier) {
-    return unlessOverdue(this.#call("get", { ...body, version: 2 }, carrier), overdueMs);
+    return unlessOverdue(this.#call("get", { ...body, version: 2 }, { carrier }), overdueMs);
   }
 
-  async #call(operation, fields, carrier) {
+  #call(operation, fields, options) {
+    return this.#send(operation, fields, { ...options, optional: true }).catch(() => {}); // the client logs an outage
+  }
+
+  async #send(operation, fields, options) {
     const application = this.#application;
     const body = { application, ...fields };
     const headers = operation === "get" ? { Accept: VALUES_TYPE } : { "Content-Type": VALUES_TYPE };
-    const options = { body, headers, affinity: application, write: false, optional: true, carrier };
-    try {
-      return await this.#client.call("POST", `/v1/application-caches/${operation}`, options);
-    } catch {
-      return undefined; // the client has logged an outage
-    }
+    const call = { body, headers, affinity: application, write: false, ...options };
+    return this.#client.call("POST", `/v1/application-caches/${operation}`, call);
   }
+}
+
+function isOmitted({ status }) {
+  return status === "omitted";
+}
+
+/** Reports whether the other hits of a response have left no room for a value. */
+function isLeftOut(item) {
+  return item.status === "pending" && Boolean(item.private);
 }
 
 function itemsOf(response, keys) {

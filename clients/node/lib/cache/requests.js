@@ -5,6 +5,7 @@ const { Misses } = require("./misses.js");
 const { unlessOverdue } = require("./overdue.js");
 
 const AFTERMATH_MS = 60_000; // how long the first check of a request counts, once its response has ended
+const MAX_READ = 1_024; // the scopes that a put can list
 
 /** The checks of one web request or job, or of one read outside them. */
 class Request {
@@ -18,10 +19,30 @@ class Request {
   // Map by the scope of the key, or undefined.
   unkept;
   misses; // its Misses, or undefined
+  read = new Set(); // the scopes of the values that it has read, from which it may build others
 
   constructor(began, work) {
     this.began = began;
     this.work = work;
+  }
+
+  /** Whether `read` has all of those scopes. */
+  get knowsReads() {
+    return this.read.size <= MAX_READ;
+  }
+
+  /** @param {string[]} scopes */
+  addRead(scopes) {
+    if (this.knowsReads) for (const scope of scopes) this.read.add(scope);
+  }
+
+  /**
+   * Forgets values that the request has replaced or removed itself.
+   *
+   * @param {string[]} scopes
+   */
+  removeRead(scopes) {
+    if (this.knowsReads) for (const scope of scopes) this.read.delete(scope);
   }
 
   /**
@@ -68,6 +89,7 @@ class Requests {
     const request = new Request(this.#checks.serial, new Job());
     outer.misses ??= new Misses();
     request.misses = outer.misses;
+    request.read = outer.read;
     request.firstCheck = outer.firstCheck;
     try {
       return await this.#run(request, undefined, fn);
@@ -90,6 +112,7 @@ class Requests {
       if (performance.now() - request.firstCheck?.sentAt > AFTERMATH_MS) {
         request.firstCheck = undefined;
         request.misses = undefined;
+        request.read = new Set();
       }
     }
     return request;

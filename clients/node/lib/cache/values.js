@@ -5,10 +5,11 @@
 const { isIntact } = require("./json.js");
 
 const MAX_KEYS = 500; // in a get, a fill or a put
-const MAX_VALUE_BYTES = 900 << 10;
+const MAX_VALUE_BYTES = (8 << 20) + 1024; // 8 MiB, and room for its JSON
+const MAX_SOCKET_BYTES = 901 << 10; // a larger value does not travel on the WebSocket
 const MAX_TAGS = 256;
 
-/** @typedef {{ key: string, value?: string, integer?: number, tags?: string[], ttlMs?: number }} Item */
+/** @typedef {{ key: string, value?: string, integer?: number, tags?: string[], ttlMs?: number, missed?: number }} Item */
 
 /**
  * Returns the item of a fill or a put, or undefined if an owner cannot hold the value.
@@ -42,4 +43,13 @@ function sizeOfItem({ value = "", tags = [] }) {
   return 150 + Buffer.byteLength(value) + 25 * tags.length;
 }
 
-module.exports = { MAX_KEYS, sizeOfItem, textOfHit, toItem };
+/**
+ * Reports whether a fill or a put is too large for the WebSocket. Such a value has a call of its own.
+ *
+ * @param {Item[]} items
+ */
+function isLarge(items) {
+  return items.length === 1 && sizeOfItem(items[0]) > MAX_SOCKET_BYTES;
+}
+
+module.exports = { MAX_KEYS, MAX_SOCKET_BYTES, isLarge, sizeOfItem, textOfHit, toItem };

@@ -5,15 +5,15 @@ const { KlatchError, isFailure } = require("../client/errors.js");
 const { VALUES_TYPE } = require("../client/values.js");
 const { Batches } = require("./batches.js");
 const { SETTLE_MS } = require("./invalidations.js");
-const { MAX_KEYS, sizeOfItem } = require("./values.js");
+const { MAX_KEYS, isLarge, sizeOfItem } = require("./values.js");
 
 const MAX_CALLS = 16;
 const MAX_ROUNDS = 5; // how often a write is sent while its owner finds it stale
 
 /**
  * @typedef {import("./values.js").Item} Item
- * @typedef {{ cache: string, op: "set" | "put" | "delete", afterMiss?: boolean, since?: number }} Header
- * @typedef {{ item: Item, purges?: object }} Write `purges` is the Purges to which the header's `since` belongs
+ * @typedef {{ cache: string, op: "set" | "put" | "delete", afterMiss?: boolean, since?: number, read?: string[] }} Header
+ * @typedef {{ item: Item, purges?: object }} Write `purges` is the Purges to which `since` and `missed` belong
  */
 
 /** Sends the sets and deletes of all caches of an application to the keys' owners. */
@@ -119,10 +119,12 @@ class Writes {
     for (let round = 0; round < MAX_ROUNDS; round++) {
       if (this.#checks.purges?.epoch === epoch) await this.#checks.refresh();
       epoch = this.#checks.purges.epoch;
+      let put = { ...header, id, items: stale.map(({ item }) => item) };
       if (stale.some(({ purges }) => purges && purges !== this.#checks.purges)) {
-        throw new Error("klatch: the store may have been replaced since the miss");
+        // The nodes have forgotten the cache since the miss. Without its epochs, they leave the keys empty.
+        put = { ...put, since: undefined, items: put.items.map((item) => ({ ...item, missed: undefined })) };
       }
-      const results = await this.#call({ ...header, id, items: stale.map(({ item }) => item) });
+      const results = await this.#call(put);
       stale.forEach((write, i) => statuses.set(write, results[i].status));
       stale = stale.filter((write) => statuses.get(write) === "stale");
       if (stale.length === 0) break;
@@ -140,7 +142,8 @@ class Writes {
     const { purges } = this.#checks;
     const body = { application, source: purges.source, epoch: purges.epoch, ...put };
     const headers = { "Content-Type": VALUES_TYPE };
-    const options = { body, headers, affinity: application, write: false, slack: SETTLE_MS, carrier: this.#checks };
+    const transport = { affinity: application, write: false, slack: SETTLE_MS, bypassSocket: isLarge(put.items) };
+    const options = { body, headers, carrier: this.#checks, ...transport };
     const reply = (await this.#client?.call("POST", "/v1/application-caches/put", options))?.body;
     if (reply?.items?.length !== put.items.length) {
       throw new KlatchError(500, "unexpected-response", "the response to a put is malformed");

@@ -83,7 +83,8 @@ class Call {
     let response;
     try {
       const timeout = ATTEMPT_MS + wait + this.#request.slack;
-      const options = { timeout, callBegan: this.#began, deadline: this.#deadline, waiting };
+      const { bypassSocket } = this.#request;
+      const options = { timeout, callBegan: this.#began, deadline: this.#deadline, waiting, bypassSocket };
       response = await address.send(request, options);
     } catch (error) {
       if (this.#partial) throw this.#partial;

@@ -58,9 +58,10 @@ class Client {
    * The other options are for caches. With `write: false`, a POST does not count as a write of a session. An `optional`
    * call has a fallback, so it tries each address at most once. `slack` adds milliseconds to each attempt's timeout.
    * With a `carrier` (see grants.js), the call carries a check. If that succeeds, the response has `check` and `carrier`.
+   * A call with a large value should `bypassSocket`, so that the sessions' calls do not wait behind it.
    */
   async call(method, path, options = {}) {
-    const { body, affinity = "", wait = LOCK_WAIT_MS, logout = false, carrier } = options;
+    const { body, affinity = "", wait = LOCK_WAIT_MS, logout = false, carrier, bypassSocket } = options;
     let { headers = {} } = options;
     const { write = method !== "GET", optional = false, slack = 0, identifies = logout } = options;
     // Reject an invalid header here. Inside an attempt, the error would look like a failure of the node.
@@ -78,7 +79,7 @@ class Client {
     }
     const began = performance.now();
     const mayRetry = () => !write || logout || performance.now() >= this.#writesFailUntil;
-    const request = { method, path, headers, body, affinity, wait, logout, optional, slack };
+    const request = { method, path, headers, body, affinity, wait, logout, optional, slack, bypassSocket };
     const call = new Call(this.cluster, request, this.#settings.timeout, mayRetry);
     try {
       const response = await call.run();

@@ -130,7 +130,7 @@ class Transport {
    */
   #channelFor({ anonymous, bypassSocket }) {
     if (this.hasSocket && !bypassSocket) return this.#socket;
-    if (this.#fallback || anonymous) return this.#connections;
+    if (this.#fallback || anonymous || bypassSocket) return this.#connections;
   }
 
   /**

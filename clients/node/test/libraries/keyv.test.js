@@ -1,9 +1,10 @@
 "use strict";
 
 // The adapter under Keyv, cache-manager and NestJS, beside Keyv's adapter for Redis. make test-keyv runs this file, with
-// the libraries in bin/keyv-libraries.
+// the libraries that the guide installs in bin/keyv-libraries, and with Keyv 5 in bin/keyv.
 
 const assert = require("node:assert/strict");
+const { readFileSync } = require("node:fs");
 const { createRequire } = require("node:module");
 const path = require("node:path");
 const { after, afterEach, before, beforeEach, describe, test } = require("node:test");
@@ -12,11 +13,13 @@ const { DOWN, gate, startProcess, until } = require("../cache-process.js");
 const { send, startNode, startRedis } = require("../site.js");
 
 const library = createRequire(path.join(__dirname, "../../../../bin/keyv-libraries/"));
+const formerLibrary = createRequire(path.join(__dirname, "../../../../bin/keyv/"));
 const { createCache } = library("cache-manager");
 const { expect } = library("expect");
 const { Keyv } = library("keyv");
-const { Keyv: Keyv6 } = library("keyv6");
+const { Keyv: Keyv5 } = formerLibrary("keyv");
 const { default: KeyvRedis } = library("@keyv/redis");
+const { default: KeyvRedis5 } = formerLibrary("@keyv/redis");
 const { default: keyvSuite } = library("@keyv/test-suite");
 const nest = { ...library("@nestjs/common"), ...library("@nestjs/core"), ...library("@nestjs/cache-manager") };
 
@@ -36,8 +39,8 @@ const BACKENDS = {
     cleanups.push(() => caches.close());
     return { store: caches.createKeyvStore("default"), middleware: caches.middleware(), caches };
   },
-  Redis() {
-    const store = new KeyvRedis({ socket: redis.client.options.socket });
+  Redis(Adapter = KeyvRedis) {
+    const store = new Adapter({ socket: redis.client.options.socket });
     cleanups.push(() => store.disconnect(true));
     return { store, middleware: (req, res, next) => next() };
   },
@@ -94,9 +97,27 @@ async function countOldTitles(servers, id) {
 
 for (const [name, connect] of Object.entries(BACKENDS)) {
   describe(`on ${name}`, { timeout: 120_000 }, () => {
-    describe("Keyv's own suite", () => {
+    describe("the suite of Keyv 5", () => {
       const runner = { afterEach, beforeEach, it: (title, run) => test(title, () => run({ expect })) };
-      keyvSuite(runner, Keyv, () => connect().store);
+      keyvSuite(runner, Keyv5, () => connect(KeyvRedis5).store);
+    });
+
+    test("deleteMany tells which keys had a value, and in Keyv 5 whether any had", async () => {
+      for (const [Version, Adapter, want] of [
+        [Keyv, KeyvRedis, [true, false]],
+        [Keyv5, KeyvRedis5, true],
+      ]) {
+        const keyv = new Version({ store: connect(Adapter).store, namespace: "many" });
+        await keyv.set("present", 1);
+        assert.deepEqual(await keyv.deleteMany(["present", "absent"]), want);
+      }
+    });
+
+    test("a value of 1.2 MB is shared, also after a miss", async () => {
+      const [a, b] = [connect(), connect()].map(({ store }) => createCache({ stores: [new Keyv({ store })] }));
+      const value = "x".repeat(1_200_000);
+      await a.wrap("large", () => value);
+      assert.ok((await b.get("large")) === value);
     });
 
     test("cache-manager shares values, TTLs and deletes between servers", async () => {
@@ -149,7 +170,7 @@ for (const [name, connect] of Object.entries(BACKENDS)) {
 
 test("Keyv 6 keeps namespaces apart, and passes its TTL", async () => {
   const [users, again, pages] = ["users", "users", "pages"].map(
-    (namespace) => new Keyv6({ store: BACKENDS.klatch().store, namespace, checkExpired: false }),
+    (namespace) => new Keyv({ store: BACKENDS.klatch().store, namespace, checkExpired: false }),
   );
   await Promise.all([users.set("k", "Ann"), pages.set("k", "home"), pages.set("brief", 1, 50)]);
   assert.deepEqual([await again.get("k"), await pages.get("k")], ["Ann", "home"]);
@@ -159,11 +180,37 @@ test("Keyv 6 keeps namespaces apart, and passes its TTL", async () => {
 });
 
 test("one adapter cannot serve two namespaces", () => {
-  for (const Version of [Keyv, Keyv6]) {
+  for (const Version of [Keyv, Keyv5]) {
     const { store } = BACKENDS.klatch();
     for (let i = 0; i < 2; i++) new Version({ store, namespace: "users" });
     assert.throws(() => new Version({ store, namespace: "pages" }), /users and pages each need/);
   }
+});
+
+test("the iterator says why there is none", async () => {
+  for (const Version of [Keyv, Keyv5]) {
+    const keyv = new Version({ store: BACKENDS.klatch().store });
+    await assert.rejects(async () => Array.fromAsync(keyv.iterator()), /know only their hashes/);
+  }
+});
+
+test("with the guide's setup, no failed call reports success", async (t) => {
+  const guide = readFileSync(path.join(__dirname, "../../../../docs/frameworks/express.md"), "utf8");
+  const setup = /^export const cacheStore[^]*?\n\n/m.exec(guide)[0].replaceAll("export ", "");
+  const p = await startProcess(t, node);
+  const keyv = new Function("Keyv", "caches", `${setup} return keyv;`)(Keyv, p.caches);
+  const { cache } = await startNest(t, {}, [keyv], p.caches.middleware());
+  await cache.set("revoked", true);
+  p.fault = () => DOWN;
+  const writes = [
+    cache.set("k", 1),
+    cache.mset([{ key: "m", value: 1 }]),
+    cache.del("d"),
+    cache.mdel(["e"]),
+    cache.clear(),
+  ];
+  const results = await Promise.allSettled([...writes, keyv.get("revoked"), keyv.has("revoked")]);
+  assert.deepEqual(new Set(results.map(({ reason }) => reason?.status)), new Set([503]));
 });
 
 test("NestJS serves its pages while klatch is down", async (t) => {

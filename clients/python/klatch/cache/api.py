@@ -37,7 +37,7 @@ class BaseCaches:
     ) -> Cache:
         """Return a new cache. Its name must be unique in the application. Raise ValueError for a wrong argument.
 
-        ttl is in seconds, and is cut to 28 days. tags(value, key) returns a loaded value's tags, for invalidate_tag.
+        ttl is in seconds. tags(value, key) returns a loaded value's tags, for invalidate_tag.
         max_bytes limits the cache's memory in each process.
         """
         cache = Cache(self, name, ttl, tags, max_bytes)
@@ -100,9 +100,9 @@ def connect(options: Options, in_memory: bool) -> Callable[[], Client]:
 class Cache:
     """One named cache, from Caches.create. Threads and tasks can share it.
 
-    A key or a tag is a str, an int, a UUID, a date, an Enum, None, or a tuple of those. A value is anything that can be
-    pickled, also None, and each caller gets its own object. The methods that begin with "a" are for asyncio, and need
-    klatch[asgi].
+    A key or a tag is a str, an int, a float, a Decimal, a UUID, a date, a datetime, an Enum, None, or a tuple of those.
+    A value is anything that can be pickled, also None, and each caller gets its own object. The methods that begin with
+    "a" are for asyncio, and need klatch[asgi].
     """
 
     def __init__(self, caches: BaseCaches, name: str, ttl: float, tags: Tags | None, max_bytes: int) -> None:

@@ -3,14 +3,13 @@
 import math
 import time
 from collections import OrderedDict, deque
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from ..client.cluster import logger
 from .checks import Check
 from .owners import MAX_TAGS, Fields
-from .purges import Entry
-from .requests import AFTERMATH, Request
+from .purges import Entry, Purges
+from .requests import AFTERMATH, MAX_READ, Request
 from .scopes import Name
 from .table import MAX_TTL, Found, Table
 from .values import Data
@@ -52,9 +51,14 @@ class Caller:
         # For each scope that the caller has invalidated or written, a tick from after that.
         self._written: OrderedDict[str, int] = OrderedDict()
 
-    def look_up(self, request: Request, names: Collection[Name]) -> dict[Name, Found]:
-        """Return the values that this process or the owners have. Take no lease, and wait for no load."""
+    def look_up(self, request: Request, names: Collection[Name], quiet: bool) -> dict[Name, Found]:
+        """Return the values that this process or the owners have. Take no lease, and wait for no load.
+
+        If no node responds, a quiet read soon misses. Any other waits for the client's timeout, and raises KlatchError.
+        """
         found, missing = self.table.peek(request, names)
+        if missing and not quiet:
+            self.table.insist(request, found, missing)
         with self.table.application.lock:
             for name in found if self._misses else ():
                 self._misses.pop(name, None)
@@ -87,31 +91,38 @@ class Caller:
             miss: Miss | None = self._misses.pop(name, None)
         return miss if miss and time.monotonic() < miss.expires else None
 
-    def set(self, request: Request, values: Mapping[Name, Value], misses: Mapping[Name, Miss]) -> list[Name]:
-        """Write values, and return the keys that their owners have stored.
+    def set(
+        self, request: Request, values: Mapping[Name, Value], misses: Mapping[Name, Miss], quiet: bool
+    ) -> list[Name]:
+        """Write values, and return the keys that their owners have stored. Raise ValueError if one is too large.
 
-        Only a value that follows none of the misses can cause a KlatchError, or a ValueError if it is too large.
+        With quiet, only a value that follows none of the misses can cause a KlatchError.
         """
-        writes: dict[tuple[str, bool, int], Write] = {}
+        writes: dict[Hashable, Write] = {}
         refusals = []
         forgotten = self._oldest_forgotten()
         for name, value in values.items():
             miss = misses.get(name) or forgotten
             item = self.table.item_of(name, *value)
-            since = self._since(miss, name, value.tags) if miss else None
             is_too_large = "digest" in item and value.ttl > 0
-            if is_too_large and miss:
-                logger.warning("klatch: %s", refusal_of(name, value))
-            elif is_too_large:
+            if is_too_large:
                 refusals.append(refusal_of(name, value))
-            # Without a check from before its miss, nobody can tell whether a delete has overtaken the value.
-            is_undated = since and (not since.purges or since.purges is not self.table.application.checks.purges)
-            op = "put" if miss else "set"
-            if value.ttl <= 0 or is_too_large or is_undated:
-                op, item, since = "delete", {"key": item["key"]}, None
-            group = (op, bool(miss), since.serial if since else 0)
+            group: tuple[str, bool, Request | None, int, Purges | None]
+            since = None
+            if value.ttl <= 0 or is_too_large:
+                item = {"key": item["key"]}
+                group = ("delete", quiet and bool(miss), None, 0, None)
+            elif miss:
+                since = self._since(miss, name, value.tags)
+                if self._counts_from_miss(miss, since):
+                    item["missed"] = miss.item["epoch"]
+                group = ("put", quiet, miss.request, since.serial, miss.item["purges"] if "missed" in item else None)
+            else:
+                group = ("set", False, None, 0, None)
             if group not in writes:
-                writes[group] = Write(op, {}, since, quiet=bool(miss))
+                op, is_quiet, reader, _, missed_in = group
+                read = tuple(reader.read)[:MAX_READ] if reader and missed_in else ()
+                writes[group] = Write(op, {}, is_quiet, since, missed_in, read)
             writes[group].items[name] = item
         stored = self._send_all(request, list(writes.values()))
         if refusals:
@@ -124,13 +135,14 @@ class Caller:
             return send(self.table, request, write)
         finally:
             # A set after a miss may be an old load that was dropped. The next one can have the same old parts.
-            if not write.quiet:
+            if write.op != "put" and not write.quiet:
                 self._note_written(request, (item["key"] for item in write.items.values()))
 
     def invalidate(self, request: Request, scopes: Sequence[str]) -> None:
         try:
             self.table.invalidate(request, scopes)
         finally:
+            request.remove_read(scopes)
             self._note_written(request, scopes)
 
     def entry_of(self, name: Name, value: Value, check: Check, miss: Miss | None) -> Entry:
@@ -158,6 +170,15 @@ class Caller:
         """Return the check after which somebody's delete drops a set that follows a miss."""
         return miss.request.first_check_after(self.table.application, max(miss.after, self.written_at(name, tags)))
 
+    @staticmethod
+    def _counts_from_miss(miss: Miss, since: Check) -> bool:
+        """Report whether the owner may disregard the deletes between since and a miss, given what has been read."""
+        if "epoch" not in miss.item:
+            return False
+        if since.purges is not miss.item["purges"]:
+            return True
+        return miss.item["epoch"] > since.epoch and len(miss.request.read) <= MAX_READ
+
     def _send_all(self, request: Request, writes: Sequence[Write]) -> list[Name]:
         """Run sets and deletes, and return the stored keys. If one fails, retry the rest as invalidations too."""
         stored = []
@@ -165,7 +186,9 @@ class Caller:
             try:
                 results = zip(write.items, self.send(request, write), strict=False)
             except BaseException:
-                self.table.retry([item["key"] for later in writes[index + 1 :] for item in later.items.values()])
+                for later in writes[index + 1 :]:
+                    keys = [item["key"] for item in later.items.values()]
+                    self.table.retry(keys, later.repeats(self.table.application.checks.purges) or ())
                 raise
             stored += [name for name, result in results if result["status"] == "stored"]
         return stored
@@ -189,5 +212,5 @@ def refusal_of(name: Name, value: Value) -> str:
     size = len(value.data) if isinstance(value.data, bytes) else 8
     return (
         f"cannot store the key {str(name)[:32]!r}, whose value has {size:,} bytes and {len(value.tags)} tags; the "
-        f"limits are 900 KiB and {MAX_TAGS}. get_or_set with a function keeps a larger value in each process."
+        f"limits are 8 MiB and {MAX_TAGS}. get_or_set with a function keeps a larger value in each process."
     )

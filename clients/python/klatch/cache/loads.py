@@ -69,6 +69,10 @@ class Read:
     def _rest(self, names: Iterable[Name]) -> list[Name]:
         return [name for name in names if name not in self._values]
 
+    def _take(self, name: Name, value: Any, entry: Entry) -> None:
+        self._values[name] = value
+        self._request.add_read(entry.scopes)
+
     def _take_hits(self, names: list[Name]) -> list[Name]:
         """Read the keys that this process has, and return the others."""
         for name, found in self._table.hits(self._request, names, self._check).items():
@@ -121,7 +125,7 @@ class Read:
             for flight, woken in joined:
                 wait_for(woken, max(flight.time_left(), 0))
                 if result := self._result_of(flight):
-                    self._values[flight.name] = result.value
+                    self._take(flight.name, result.value, result.entry)
                 elif flight.is_private and not flight.entry and not flight.failure:
                     private.add(flight.name)
                 elif flight.failure and flight.satisfies(self._check):
@@ -186,12 +190,12 @@ class Read:
         missing = []
         for flight in flights:
             item = answer.items[flight.scopes[1]]
-            result = self._table.open(flight.name, flight.scopes[1], item, answer.purges)
+            result = self._table.open(flight.name, item, answer.purges)
             flight.is_private = bool(item.get("private"))
             flight.may_fill = not flight.is_private
             flight.overrides = item["status"] == "hit"
             if result:
-                self._values[flight.name] = result.value
+                self._take(flight.name, result.value, result.entry)
                 self._end(flight, None if flight.is_private else result.entry)
             elif item is AGAIN or item["status"] == "pending":
                 pending.append(flight)
@@ -214,7 +218,7 @@ class Read:
                 purges = since.purges if flight.may_fill else None
                 scopes = flight.scopes + tags
                 entries[flight.name] = Entry(encode(value), scopes, purges, since.epoch, expires, flight.overrides)
-                self._values[flight.name] = value
+                self._take(flight.name, value, entries[flight.name])
         except BaseException as error:
             self._application.owners.release(Group.of(self._table.name, since), [flight.scopes[1] for flight in shared])
             if isinstance(error, Exception):  # the waiters of a canceled caller try again

@@ -61,7 +61,7 @@ class MemoryClient(Client):
                 purged = self._purged_after(body.get("epoch", 0))
                 return {"source": "memory", "epoch": len(self._purges), "purged": purged, "reset": "source" not in body}
             case "get":
-                return {"items": [self._get(key) for key in body["keys"]]}
+                return {"items": [self._get(key, "maxBytes" in body) for key in body["keys"]]}
             case "invalidate":
                 self._purge(body["scopes"], is_delete=True)
             case "fill":
@@ -73,18 +73,27 @@ class MemoryClient(Client):
                 return {"epoch": len(self._purges), "items": results}
         return {}
 
-    def _get(self, key: str) -> Fields:
+    def _get(self, key: str, omits: bool) -> Fields:
         stored = self._find(key)
         if not stored:
-            return {"status": "load"}
+            return {"status": "load", "epoch": len(self._purges)}
         ttl = int(1000 * (stored.expires - time.monotonic()))
+        if omits:
+            return {"status": "omitted", "ttlMs": ttl}
         hit = {"status": "hit", "epoch": len(self._purges), "ttlMs": ttl, "private": stored.op != "fill"}
         return hit | stored.content
 
     def _write(self, body: Fields, item: Fields) -> Fields:
         key = item["key"]
         stored = self._find(key)
+        since = body.get("since", -1)
+        if all(self._generations.get(scope, 0) <= since for scope in body.get("read", ())):
+            since = item.get("missed", since)
         match body["op"]:
+            case "delete" | "touch" if "integer" in item and (
+                not stored or stored.content.get("integer") != item["integer"]
+            ):
+                return {"status": "exists" if stored else "missing"}
             case "add" if stored:
                 return {"status": "exists"}
             case "deleteLoaded" if stored and stored.op not in ("fill", "put"):
@@ -92,7 +101,7 @@ class MemoryClient(Client):
             case "delete" | "deleteLoaded":
                 self._purge([key], is_delete=True)
                 return {"status": "deleted" if stored else "missing"}
-            case "put" if any(self._deletions.get(scope, 0) > body["since"] for scope in _scopes_of(body, item)):
+            case "put" if any(self._deletions.get(scope, 0) > since for scope in _scopes_of(body, item)):
                 self._purge([key])
                 return {"status": "dropped"}
             case "set" | "put" | "add":

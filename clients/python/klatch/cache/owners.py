@@ -4,6 +4,7 @@ import atexit
 import base64
 import functools
 import hashlib
+import itertools
 import math
 import os
 import secrets
@@ -30,7 +31,7 @@ Fill = tuple[Fields, Entry | None]  # an item, and the entry that the process ha
 # The node's limits.
 MAX_KEYS = 500
 MAX_TAGS = 256
-MAX_VALUE_BYTES = 901 << 10  # 900 KiB, and room for a pickle's header and its signature
+MAX_VALUE_BYTES = (8 << 20) + 1024  # 8 MiB, and room for a pickle's header and its signature
 MAX_WAIT = 1.0  # seconds for which a get waits for another process's load
 
 MAX_WAITING = 16  # the gets that do so; each has a call of its own
@@ -52,6 +53,8 @@ class Group(NamedTuple):
     op: str = ""  # of a put
     carries: bool = False  # whether a get carries a check
     since_check: bool = False  # whether that check is its "since"
+    missed_in: Purges | None = None  # those to which the epochs of a put's misses belong
+    read: tuple[str, ...] = ()  # what the request of such a put has read
 
     @classmethod
     def of(cls, cache: str, since: Check | None, **more: Any) -> Group:
@@ -111,6 +114,18 @@ class Owners:
         if group.carries and not oldest and time.monotonic() >= deadline:
             oldest = self._checks.abandon()
         return Got(items, oldest)
+
+    def insist(self, cache: str, keys: Sequence[str], **fields: Any) -> dict[str, Fields]:
+        """Like get, for a read that has no fallback. Wait for the client's timeout, and then raise KlatchError."""
+        self._await_unattended(keys, math.inf)
+        items: dict[str, Fields] = {}
+        for batch in itertools.batched(keys, MAX_KEYS, strict=False):
+            body = self._header(Group(cache)) | fields | {"version": 2, "keys": batch}
+            got = self._send("get", body, optional=False).get("items") or ()
+            if len(got) != len(batch):
+                raise KlatchError("unexpected-response", "the response to a get is malformed", 500)
+            items.update(zip(batch, map(_again_if_left_out, got), strict=True))
+        return items
 
     def fill(self, group: Group, fills: Mapping[str, Fill], wait: bool) -> None:
         """Report the results of loads. Raise no KlatchError. Without wait, do so in the background if there is room."""
@@ -177,9 +192,7 @@ class Owners:
             return Got(dict.fromkeys(keys, AGAIN))
         if len(items) != len(keys):
             return Got(dict.fromkeys(keys, FAILED))
-        if len(items) > 1 and any(item["status"] == "hit" for item in items):
-            items = [AGAIN if item["status"] == "pending" else item for item in items]
-        return Got(dict(zip(keys, items, strict=True)), check)
+        return Got(dict(zip(keys, map(_again_if_left_out, items), strict=True)), check)
 
     def _fill(self, group: Group, fills: Mapping[str, Fill]) -> None:
         header = self._header(group)
@@ -195,7 +208,7 @@ class Owners:
         """Send the items of one call, and repeat those that their owners find stale."""
         fields: Fields = {"op": group.op, "id": secrets.token_hex(16)}
         if group.op == "put":
-            fields["afterMiss"] = True
+            fields |= {"afterMiss": True, "read": group.read}
         results: dict[str, Fields] = {}
         is_behind = not self._checks.purges
         for _ in range(MAX_ROUNDS):
@@ -203,8 +216,8 @@ class Owners:
                 self._checks.catch_up()
             carried = self._checks.to_carry()
             header = self._header(group)
-            if group.op == "put" and "since" not in header:
-                raise Refused("unavailable", "the store has changed since the cache's miss", 503)
+            if group.missed_in and group.missed_in is not self._checks.purges:  # the nodes have forgotten the cache
+                items = {key: item | {"missed": None} for key, item in items.items()}
             response = self._send("put", header | fields | {"items": list(items.values())}, carried, optional=quiet)
             replies = response.get("items", ())
             if len(replies) != len(items) or not all("status" in reply for reply in replies):
@@ -238,6 +251,10 @@ def item_of(key: str, signed: Data, tags: Sequence[str], ttl: float) -> Fields:
     else:
         item["value"] = signed
     return item
+
+
+def _again_if_left_out(item: Fields) -> Fields:
+    return AGAIN if item["status"] == "pending" and item.get("private") else item
 
 
 def _size_of(item: Fields) -> int:

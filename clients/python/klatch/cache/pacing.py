@@ -10,6 +10,7 @@ import functools
 import weakref
 from collections import deque
 from collections.abc import Mapping
+from typing import Any
 
 from .lane import Lane, Queued
 
@@ -17,21 +18,21 @@ from .lane import Lane, Queued
 class Cohort[T, R]:
     """The items of some tasks on one loop."""
 
-    def __init__(self, lane: Lane[None, T, R]) -> None:
+    def __init__(self, lane: Lane[Any, T, R]) -> None:
         self.items: dict[str, T] = {}
         self.admitted = asyncio.Event()
         self._lane = lane
 
     @functools.cached_property
-    def batches(self) -> list[Queued[None, T, R]]:
+    def batches(self) -> list[Queued[Any, T, R]]:
         """The cohort's calls. The first task that reads this, once the cohort is admitted, queues them."""
-        return self._lane.run_later(None, self.items)
+        return self._lane.run_later((), self.items)
 
 
 class Pacer[T, R]:
     """The cohorts that wait to use a lane. Several threads may use it, each with its own loop."""
 
-    def __init__(self, lane: Lane[None, T, R], max_keys: int) -> None:
+    def __init__(self, lane: Lane[Any, T, R], max_keys: int) -> None:
         self._lane = lane
         self._max_keys = max_keys
         self._waiting: weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, deque[Cohort[T, R]]]

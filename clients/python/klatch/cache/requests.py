@@ -16,6 +16,7 @@ from .purges import Entry
 from .scopes import Name
 
 AFTERMATH = 60.0  # seconds for which a request's first check counts in the work that outlives the request
+MAX_READ = 1_024  # the scopes that a put can list
 
 
 class Request(Reader):
@@ -30,6 +31,8 @@ class Request(Reader):
         # For each Table, what the request has loaded, but is too old for other requests. See Table.keep_for.
         self.unkept: dict[Hashable, LRUCache[Name, tuple[Entry, int, Check]]] = {}
         self.callers: dict[Hashable, Any] = {}  # for each Table, the Caller, if the framework needs one
+        # The scopes of the values that the request has read, from which it may build others.
+        self.read: set[str] = set()
         self._checks: dict[Application, list[Check]] = {}
         self._began = 0  # the tick of the first read that has needed a call of "check"
 
@@ -54,6 +57,7 @@ class Request(Reader):
         if not isinstance(outer, Request):
             return request
         request.expire_checks()
+        request.read = outer.read
         if outer.ended:
             for application, checks in list(outer._checks.items()):
                 recent = [check for check in checks[:1] if time.monotonic() - check.sent_at < AFTERMATH]
@@ -63,6 +67,15 @@ class Request(Reader):
             request.callers = outer.callers
             request.has_locked = outer.has_locked
         return request
+
+    def add_read(self, scopes: Iterable[str]) -> None:
+        if len(self.read) <= MAX_READ:
+            self.read.update(scopes)
+
+    def remove_read(self, scopes: Iterable[str]) -> None:
+        """Forget values that the request has replaced or removed itself."""
+        if len(self.read) <= MAX_READ:
+            self.read.difference_update(scopes)
 
     def checks(self, application: Application) -> list[Check]:
         """Return the checks that the request has used so far, the oldest first.

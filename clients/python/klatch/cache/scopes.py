@@ -10,7 +10,8 @@ import hmac
 import json
 import unicodedata
 from collections.abc import Callable, Hashable, Iterable
-from datetime import date, datetime
+from datetime import UTC, date, datetime
+from decimal import MAX_EMAX, MAX_PREC, MIN_EMIN, Context, Decimal
 from enum import Enum
 from uuid import UUID
 
@@ -19,8 +20,10 @@ SCOPE_LENGTH = 22
 SIGNATURE_BYTES = 32
 RECENT_KEYS = 2048  # whose hashes are kept, because a read or a write needs them several times
 
-Key = str | int | UUID | date | Enum | None | tuple["Key", ...]
+Key = str | int | float | Decimal | UUID | date | Enum | None | tuple["Key", ...]
 Name = Hashable  # the normal form of a Key; see name_of
+
+_EXACT = Context(prec=MAX_PREC, Emax=MAX_EMAX, Emin=MIN_EMIN, traps=[])
 
 
 def name_of(key: Key) -> Name:
@@ -34,12 +37,17 @@ def name_of(key: Key) -> Name:
         return name_of(key.value)
     if isinstance(key, str):
         return key
-    if isinstance(key, int | UUID | date) and not isinstance(key, datetime):
+    if isinstance(key, datetime):  # one instant is one key, in whichever zone
+        return (key if key.utcoffset() is None else key.astimezone(UTC)).isoformat()
+    if isinstance(key, int | UUID | date):
         return str(key)
+    if isinstance(key, float | Decimal):  # equal numbers are one key, such as 7, 7.0 and Decimal("7.00")
+        number = _EXACT.plus(_EXACT.normalize(Decimal(float.__repr__(key)) if isinstance(key, float) else key))
+        return format(number, "f" if abs(number.adjusted()) < 1000 else "e")
     if isinstance(key, tuple):
         return tuple(map(name_of, key))
     raise TypeError(
-        f"a key or tag must be a str, an int, a UUID, a date, an Enum, None or a tuple of those, "
+        f"a key or tag must be a str, a number, a UUID, a date, a datetime, an Enum, None or a tuple of those, "
         f"not {type(key).__name__}. Convert it to text. In a decorated function, @cached(key=...) can do that, or can "
         "leave out an argument that does not affect the result."
     )

@@ -1,6 +1,7 @@
 """The entries of one cache in one process, and reads without a load function."""
 
 import dataclasses
+import itertools
 import pickle
 import sys
 import time
@@ -9,16 +10,18 @@ from typing import Any
 
 from cachetools import LRUCache
 
+from ..client.errors import KlatchError
 from .application import Application
 from .checks import Check
 from .flight import Flight
-from .owners import AGAIN, FAILED, Fields, Group, item_of
+from .invalidations import Repeats
+from .owners import AGAIN, FAILED, MAX_ROUNDS, Fields, Group, item_of
 from .purges import Entry, Purges
 from .requests import Request
 from .scopes import Name, Scopes
 from .values import Data
 
-MAX_TTL = 28 * 86_400  # seconds; the nodes forget invalidations soon after that
+MAX_TTL = 100 * 365 * 86_400  # seconds; it stands for a value that does not expire
 ENTRY_BYTES = 500  # the approximate memory of an entry, without its key, value and scopes
 SCOPE_BYTES = 80
 
@@ -62,7 +65,7 @@ class Table:
     def peek(self, request: Request, names: Collection[Name]) -> tuple[dict[Name, Found], dict[Name, Fields]]:
         """Return the values that this process or the owners have, and the owners' items for the other keys.
 
-        Take no lease, and wait for no load.
+        Such an item is FAILED, or has the "purges" to which its epoch belongs. Take no lease, and wait for no load.
         """
         check = request.covering_check(self.application)
         found = self.hits(request, names, check) if check else {}
@@ -74,13 +77,7 @@ class Table:
             keys = {name: self.scopes.of_key(name) for name in names}
             purges = self.application.checks.purges
             items, check = self.application.owners.get(Group(self.name, carries=carries), list(keys.values()))
-            for name, key in keys.items():
-                if result := self.open(name, key, items[key], purges):
-                    if result.entry.purges:
-                        self.keep(name, result.entry)
-                    found[name] = result
-                elif items[key] is not AGAIN:
-                    missing[name] = items[key]
+            self._sort(request, {name: items[key] for name, key in keys.items()}, purges, found, missing)
             return check and request.adopt(self.application, check)
 
         if not check:
@@ -95,6 +92,50 @@ class Table:
                 missing |= dict.fromkeys(rest, FAILED)
         return found, missing
 
+    def insist(self, request: Request, found: dict[Name, Found], missing: dict[Name, Fields]) -> None:
+        """Complete the result of peek, so that each miss is certain and has an epoch, or raise KlatchError."""
+        application = self.application
+        for rounds in itertools.count():
+            purges = application.checks.purges
+            unsure = [name for name, item in missing.items() if "epoch" not in item or item["purges"] is not purges]
+            if not unsure:
+                return
+            if rounds == MAX_ROUNDS:
+                raise KlatchError("unavailable", "the cache's nodes keep changing", 503)
+            application.invalidations.retry_now()
+            if rounds:  # a node has responded, but does not know this process's position
+                application.checks.catch_up()
+            while unsure:
+                purges = application.checks.purges
+                keys = {name: self.scopes.of_key(name) for name in unsure}
+                items = application.owners.insist(self.name, list(keys.values()))
+                self._sort(request, {name: items[key] for name, key in keys.items()}, purges, found, missing)
+                unsure = [name for name, key in keys.items() if items[key] is AGAIN]
+
+    def _sort(
+        self,
+        request: Request,
+        items: Mapping[Name, Fields],
+        purges: Purges | None,
+        found: dict[Name, Found],
+        missing: dict[Name, Fields],
+    ) -> None:
+        """Add each item of a get to found or to missing, unless it needs another get."""
+        for name, item in items.items():
+            if item is AGAIN:
+                continue
+            result = self.open(name, item, purges)
+            if result:
+                request.add_read(result.entry.scopes)
+                if result.entry.purges:
+                    self.keep(name, result.entry)
+                found[name] = result
+                missing.pop(name, None)
+            elif item is FAILED or (item["status"] == "hit" and self._is_blocked(name, item)):
+                missing[name] = FAILED
+            else:
+                missing[name] = item | {"purges": purges}
+
     def invalidate(self, request: Request, scopes: Sequence[str]) -> None:
         carried = None
         try:
@@ -102,9 +143,9 @@ class Table:
         finally:
             request.check_again(self.application.checks, carried)
 
-    def retry(self, scopes: Sequence[str]) -> None:
+    def retry(self, scopes: Sequence[str], repeats: Repeats = ()) -> None:
         """Invalidate scopes in the background."""
-        self.application.invalidations.retry(scopes, self.scopes.all)
+        self.application.invalidations.retry(scopes, self.scopes.all, repeats)
 
     def drop(self, request: Request, names: Collection[Name]) -> None:
         """Remove this process's entries of keys that a request has written, and let no later read join an older load.
@@ -183,7 +224,7 @@ class Table:
         wait = wait or any(isinstance(entry.data, int) for entry in entries.values())
         self.application.owners.fill(Group.of(self.name, since), fills, wait)
 
-    def open(self, name: Name, key: str, item: Fields, purges: Purges | None) -> Found | None:
+    def open(self, name: Name, item: Fields, purges: Purges | None) -> Found | None:
         """Return the value in an owner's hit, or None if there is none, its signature is wrong or it does not decode.
 
         The request that has asked may use it whatever has been purged since, because the get was sent after its check.
@@ -193,10 +234,14 @@ class Table:
         data = item["integer"] if "integer" in item else self.scopes.verify(name, item["value"])
         if data is None:
             return None
-        scopes = (self.scopes.all, key, *item.get("tags", ()))
+        scopes = (*self.scopes_of(name), *item.get("tags", ()))
         expires = time.monotonic() + min(item.get("ttlMs", 0) / 1000, self._max_ttl)
         entry = Entry(data, scopes, None if item.get("private") else purges, item.get("epoch", 0), expires)
         return None if self.application.invalidations.have_failed(scopes) else decode(entry)
+
+    def _is_blocked(self, name: Name, hit: Fields) -> bool:
+        """Report whether an invalidation of a hit has failed, so that even its owner may have an old value."""
+        return self.application.invalidations.have_failed((*self.scopes_of(name), *hit.get("tags", ())))
 
     # The caller of each method below must hold the lock.
 
@@ -209,6 +254,7 @@ class Table:
             del self._entries[name]
             return self._unkept(request, name, check)
         self.application.checks.hits[self.name] += 1
+        request.add_read(entry.scopes)
         return entry
 
     def _unkept(self, request: Request, name: Name, check: Check) -> Entry | None:

@@ -1,5 +1,6 @@
 """Joins one call of the cache backend to its request, its transaction and this process's entries."""
 
+import math
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any
@@ -13,16 +14,19 @@ from ..cache.scopes import Name
 from ..cache.table import MAX_TTL, Found, decode
 from ..cache.values import encode
 from ..cache.writes import Write
-from ..client.cluster import logger
 from . import transactions
-from .pages import is_header_list, page_of
+from .pages import is_header_list
 from .transactions import Journal, Load
 
 
 class Access:
-    """One call of the backend. A method that writes raises KlatchError if it fails, unless it is part of a read."""
+    """One call of the backend. It raises KlatchError if it fails, unless it has a load to fall back to.
 
-    def __init__(self, caller: Caller, request: Request) -> None:
+    With quiet, a read that fails is a miss, and the set after a miss raises no such error either.
+    """
+
+    def __init__(self, caller: Caller, request: Request, quiet: bool) -> None:
+        self._quiet = quiet
         self._caller = caller
         self._request = request
         self._table = caller.table
@@ -32,18 +36,19 @@ class Access:
     def look_up(self, names: Collection[Name]) -> dict[Name, Found]:
         journal = self._transaction.journals.get(self._table)
         if not journal:
-            return self._caller.look_up(self._request, names)
+            return self._caller.look_up(self._request, names, self._quiet)
         found = {name: result for name in names if (result := self._withheld(journal, name))}
-        for name, result in self._caller.look_up(self._request, [name for name in names if name not in found]).items():
+        rest = [name for name in names if name not in found]
+        for name, result in self._caller.look_up(self._request, rest, self._quiet).items():
             if journal.hides(result.entry):
                 self._caller.add_misses(self._request, {name: {}})
             else:
                 found[name] = result
         return found
 
-    def note_miss(self, key: object, name: Name) -> None:
-        """Remember that the request has missed a key, if that makes Django render a page or a fragment."""
-        if self._caller.in_request and (page := page_of(key)):
+    def note_miss(self, page: str, name: Name) -> None:
+        """Remember that the request has missed a key that makes Django render a page or a fragment."""
+        if self._caller.in_request:
             self._caller.pages[page] = not self._caller.is_private(name)
 
     def get_or_load(self, name: Name, load: Callable[[], Any], tags: tuple[str, ...], ttl: float) -> Any:
@@ -65,7 +70,7 @@ class Access:
         return value
 
     def get_or_add(self, name: Name, default: Any, tags: tuple[str, ...], ttl: float) -> Any:
-        """Return a key's value, or else add default. It is a read, so an outage raises no error."""
+        """Return a key's value, or else add default."""
         if found := self.look_up([name]):
             return found[name].value
         miss = self._caller.take_miss(name)
@@ -74,14 +79,12 @@ class Access:
         value = Value(encode(default), tags, ttl)
         item = self._table.item_of(name, *value)
         if "digest" in item:
-            logger.warning("klatch: %s", refusal_of(name, value))
-            return default
-        status = self._update("add", name, item, quiet=True).get("status")
+            raise ValueError(refusal_of(name, value))
+        status = self._update("add", name, item, is_read=True).get("status")
         found = self.look_up([name]) if status == "exists" else {}
         return found[name].value if found else default
 
-    def set(self, key: object, name: Name, value: Value) -> None:
-        page = page_of(key) if self._caller.pages else None
+    def set(self, key: object, page: str | None, name: Name, value: Value) -> None:
         if not page or page not in self._caller.pages:
             self.set_many({name: value})
             return
@@ -92,7 +95,7 @@ class Access:
         known = self._table.entry_of(name) if is_header_list(key) and not miss else None
         if known and known.data != value.data:
             # The page has begun to vary on other headers. A fill would not replace their list.
-            self._caller.set(self._request, {name: value}, {name: Miss(self._request, {})})
+            self._caller.set(self._request, {name: value}, {name: Miss(self._request, {})}, quiet=True)
             return
         self._fill(name, value, miss, self._request.checks(self._table.application)[0])
 
@@ -101,7 +104,7 @@ class Access:
         if journal := self._transaction.journal(self._caller):
             journal.delete(name for name, value in values.items() if value.ttl <= 0 and name not in misses)
             self._transaction.has_changes |= len(misses) < len(values)
-        stored = self._caller.set(self._request, values, misses)
+        stored = self._caller.set(self._request, values, misses, self._quiet)
         if journal:
             journal.write(stored)
 
@@ -118,9 +121,30 @@ class Access:
     def increment(self, name: Name, delta: int) -> Fields:
         return self._update("incr", name, {"key": self._table.scopes.of_key(name), "integer": delta})
 
-    def touch(self, name: Name, ttl: float) -> bool:
+    def touch(self, name: Name, ttl: float, holder: int | None = None) -> bool:
+        """Set a key's TTL. With holder, do so only if that is its value."""
         item = {"key": self._table.scopes.of_key(name), "ttlMs": int(1000 * max(0, min(ttl, MAX_TTL)))}
-        return bool(self._update("touch", name, item)["status"] == "stored")
+        condition = {} if holder is None else {"integer": holder}
+        return bool(self._update("touch", name, item | condition)["status"] == "stored")
+
+    def release(self, name: Name, holder: int) -> bool:
+        """Delete a key if holder is its value. A transaction does not repeat that."""
+        item = {"key": self._table.scopes.of_key(name), "integer": holder}
+        return bool(self._caller.send(self._request, Write("delete", {name: item}))[0]["status"] == "deleted")
+
+    def time_left(self, name: Name) -> float:
+        """Return the seconds until a key expires, which may be infinite. Return 0 if it has no value."""
+        journal = self._transaction.journals.get(self._table)
+        if journal:  # the transaction may have its own value, or none
+            found = self.look_up([name]).get(name)
+            left = found.entry.time_left() if found else 0
+        else:
+            key = self._table.scopes.of_key(name)
+            self._table.application.invalidations.retry_now()
+            left = (
+                self._table.application.owners.insist(self._table.name, [key], maxBytes=0)[key].get("ttlMs", 0) / 1000
+            )
+        return math.inf if left > MAX_TTL / 2 else max(left, 0)
 
     def delete(self, names: Collection[Name]) -> bool:
         """Delete keys, and report whether any had a value."""
@@ -142,7 +166,7 @@ class Access:
             self._transaction.has_changes = True
         self._caller.invalidate(self._request, scopes)
 
-    def _update(self, op: str, name: Name, item: Fields, quiet: bool = False) -> Fields:
+    def _update(self, op: str, name: Name, item: Fields, is_read: bool = False) -> Fields:
         """Run an add, an incr or a touch, and return its result."""
         journal = self._transaction.journal(self._caller)
         if journal and (own := self._withheld(journal, name)):
@@ -151,12 +175,12 @@ class Access:
             loaded = self._table.item_of(name, own.entry.data, own.entry.scopes[2:], own.entry.time_left())
             if "digest" not in loaded:
                 self._caller.send(self._request, Write("add", {name: loaded}))
-        [result] = self._caller.send(self._request, Write(op, {name: item}, quiet=quiet)) or [{}]
+        [result] = self._caller.send(self._request, Write(op, {name: item}, quiet=is_read and self._quiet)) or [{}]
         if result.get("status") == "stored":
             self._caller.take_miss(name)
             if journal and op != "touch":
                 journal.write([name])
-                self._transaction.has_changes |= not quiet
+                self._transaction.has_changes |= not is_read
         return result
 
     def _fill(self, name: Name, value: Value, miss: Miss | None, began: Check) -> None:

@@ -4,6 +4,7 @@ import math
 import operator
 import threading
 from collections.abc import Iterable, Mapping
+from datetime import timedelta
 from typing import Any
 
 from asgiref.sync import sync_to_async
@@ -23,17 +24,21 @@ from ..cache.values import INTEGERS, encode
 from . import transactions
 from .access import Access
 from .conf import current_site, get_client, get_options
+from .lock import Lock
+from .pages import page_of
 
 
 class KlatchCache(BaseCache):
     """A cache whose values live in each process, and are never older than an invalidation on any server.
 
-    LOCATION is "APPLICATION" or "APPLICATION/CACHE". OPTIONS may have MAX_BYTES and IN_MEMORY. The backend adds
-    invalidate_tag, and the argument tags of get_or_set, set, set_many and add.
+    LOCATION is "APPLICATION" or "APPLICATION/CACHE". OPTIONS may have MAX_BYTES, IGNORE_EXCEPTIONS and IN_MEMORY. The
+    backend adds invalidate_tag, the argument tags of get_or_set, set, set_many and add, and django-redis's lock, ttl,
+    expire and persist.
     """
 
     def __init__(self, location: str, params: dict[str, Any]) -> None:
         super().__init__(params)
+        self._ignores_errors = params.get("OPTIONS", {}).get("IGNORE_EXCEPTIONS", False)
         try:
             self._cache = _cache_at(location, params.get("OPTIONS", {}))
         except ValueError as error:
@@ -43,10 +48,12 @@ class KlatchCache(BaseCache):
         name = self._name(key, version)
         if found := self._hit(name):
             return found.value
-        access = self._access()
+        page = page_of(key)
+        access = self._access(quiet=bool(page))
         if found := access.look_up([name]).get(name):
             return found.value
-        access.note_miss(key, name)
+        if page:
+            access.note_miss(page, name)
         return default
 
     def get_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
@@ -64,14 +71,16 @@ class KlatchCache(BaseCache):
         name = self._name(key, version)
         if found := self._hit(name):
             return found.value
-        access = self._access()
+        access = self._access(quiet=callable(default))
         read = access.get_or_load if callable(default) else access.get_or_add
         return read(name, default, self._tags(tags), self._ttl(timeout))
 
     def set(
         self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None, *, tags: Iterable = ()
     ) -> None:
-        self._access().set(key, self._name(key, version), Value(encode(value), self._tags(tags), self._ttl(timeout)))
+        page = page_of(key)
+        encoded = Value(encode(value), self._tags(tags), self._ttl(timeout))
+        self._access(quiet=bool(page)).set(key, page, self._name(key, version), encoded)
 
     def set_many(
         self, data: Mapping, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None, *, tags: Iterable = ()
@@ -104,6 +113,32 @@ class KlatchCache(BaseCache):
 
     def touch(self, key: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         return self._access().touch(self._name(key, version), self._ttl(timeout))
+
+    def ttl(self, key: Any, version: int | None = None) -> int | None:
+        """Return the seconds until a key expires. Return None if it never does, and 0 if it has no value."""
+        left = self._access().time_left(self._name(key, version))
+        return None if left == math.inf else int(left + 0.5)
+
+    def expire(self, key: Any, timeout: float | timedelta, version: int | None = None) -> bool:
+        """Set the seconds until a key expires, and report whether it has a value."""
+        return self.touch(key, timeout.total_seconds() if isinstance(timeout, timedelta) else timeout, version)
+
+    def persist(self, key: Any, version: int | None = None) -> bool:
+        """Keep a key from expiring, and report whether it would have."""
+        return self.ttl(key, version) is not None and self.touch(key, None, version)
+
+    def lock(
+        self,
+        key: Any,
+        version: int | None = None,
+        timeout: float | None = None,
+        sleep: float = 0.1,
+        blocking: bool = True,
+        blocking_timeout: float | None = None,
+        thread_local: bool = True,
+    ) -> Lock:
+        """Return a lock that nobody holds yet. It expires timeout seconds after it has been acquired."""
+        return Lock(self._access, self._name(key, version), timeout, sleep, blocking, blocking_timeout, thread_local)
 
     def incr_version(self, key: Any, delta: int = 1, version: int | None = None) -> int:
         """Like Django's, which would lose the value's tags."""
@@ -185,14 +220,14 @@ class KlatchCache(BaseCache):
         journal = transactions.current.journals.get(table)
         return None if journal and journal.overrides(name, found.entry) else found
 
-    def _access(self) -> Access:
+    def _access(self, quiet: bool = False) -> Access:
         table = self._cache._table()
         request = _current_request()
         if request and request is _thread.asgi_request:
             requests.current.set(request)  # so that a lock finds the request from another thread; see _begin_request
         callers = request.callers if request else _thread.callers
         caller = callers.get(table) or callers.setdefault(table, Caller(table, in_request=bool(request)))
-        return Access(caller, request or Request(is_call=True))
+        return Access(caller, request or Request(is_call=True), quiet or self._ignores_errors)
 
     def _name(self, key: Any, version: int | None) -> Name:
         return _of_site(str(self.make_and_validate_key(key, version)))
@@ -231,8 +266,10 @@ def _cache_at(location: str, options: dict[str, Any]) -> Cache:
     """Return the cache for an entry of CACHES, or raise ValueError."""
     if not isinstance(location, str) or not location or location.count("/") > 1 or ":" in location:
         raise ValueError('LOCATION must name the application, as in "shop" or "shop/pages"; the nodes are in KLATCH')
-    if unknown := sorted(options.keys() - {"MAX_BYTES", "IN_MEMORY"}):
-        raise ValueError(f"unknown OPTIONS {', '.join(unknown)}; use MAX_BYTES or IN_MEMORY")
+    if unknown := sorted(options.keys() - {"MAX_BYTES", "IGNORE_EXCEPTIONS", "IN_MEMORY"}):
+        raise ValueError(f"unknown OPTIONS {', '.join(unknown)}; use MAX_BYTES, IGNORE_EXCEPTIONS or IN_MEMORY")
+    if not isinstance(options.get("IGNORE_EXCEPTIONS", False), bool):  # the text "False" would turn it on
+        raise ValueError("IGNORE_EXCEPTIONS must be True or False")
     application, _, name = location.partition("/")
     name = name or "default"
     identity = (application, bool(options.get("IN_MEMORY")))

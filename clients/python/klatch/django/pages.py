@@ -1,7 +1,7 @@
 """Recognizes the keys under which Django itself caches pages and template fragments.
 
-Django sets those only after a miss, to what it has just rendered. So they are loads, which need no write to the store.
-A key that is not recognized is only slower; see docs/contributing/private-details.md.
+Django sets those only after a miss, to what it has just rendered. So they are loads, which purge nothing, and an
+outage does not fail; see docs/contributing/private-details.md.
 """
 
 import re

@@ -80,6 +80,9 @@ class Processes:
         self.a, self.b = caches["default"], caches["other"]
         self.tap = self.taps["default"]
 
+    def ignore_exceptions(self):
+        self.a = ProcessCache("", {"CACHE": self.a._cache, "OPTIONS": {"IGNORE_EXCEPTIONS": True}})
+
     def route(self, view, route=""):
         urlpatterns.append(path(route, view))
         self.addCleanup(urlpatterns.clear)
@@ -210,7 +213,7 @@ class BackendTests(Processes, SimpleTestCase):
         self.assertNotIn("old", self.everywhere("k"))
 
     def test_put_after_a_miss_replaces_a_value_that_stays_in_another_process(self):
-        for key, (padding, tags) in enumerate([("x" * 1_000_000, []), ("", range(300))]):
+        for key, (padding, tags) in enumerate([("x" * 9_000_000, []), ("", range(300))]):
             self.b.get_or_set(key, give(("loaded", padding)), tags=tags)
             with request():
                 self.assertIsNone(self.a.get(key))
@@ -224,6 +227,7 @@ class BackendTests(Processes, SimpleTestCase):
         self.assertNotIn("old", self.everywhere("k"))
 
     def test_put_outside_a_request_waits_for_its_invalidation_despite_a_miss_in_an_earlier_outage(self):
+        self.ignore_exceptions()
         self.b.set_many({"k": "old", "another": 1})
         self.tap.fail("check")
         self.assertIsNone(self.a.get("k"))
@@ -385,7 +389,9 @@ class BackendTests(Processes, SimpleTestCase):
             self.assertIsNone(self.b.get("k"))
 
     def test_in_an_outage_only_writes_fail_and_they_are_retried(self):
-        self.a.set_many({"read": "old", "written": "old"})
+        self.ignore_exceptions()
+        self.a.set("read", "old")
+        self.a.get_or_set("written", give("old"))
         self.b.get_many(["read", "written"])
         self.tap.fail("check", "get", "fill", "put", "invalidate")
         with request():
@@ -397,6 +403,7 @@ class BackendTests(Processes, SimpleTestCase):
         until(lambda: not self.b.get_many(["read", "written"]))
 
     def test_failed_put_after_a_miss_raises_nothing(self):
+        self.ignore_exceptions()
         self.tap.fail("put")
         with request():
             self.a.get("k")
@@ -628,6 +635,7 @@ class TransactionTests(Processes, SimpleTestCase):
         until(lambda: not self.b.get_many(["deleted", "tagged"]))
 
     def test_transaction_that_only_reads_ends_without_an_error_in_an_outage(self):
+        self.ignore_exceptions()
         self.addCleanup(self.tap.fail)
         self.tap.fail("put", "fill", "invalidate")
         for rollback in (False, True):

@@ -5,6 +5,7 @@ import contextvars
 import enum
 import inspect
 import json
+import math
 import os
 import pickle
 import socket
@@ -12,7 +13,8 @@ import threading
 import time
 import traceback
 import warnings
-from datetime import date, datetime
+from datetime import UTC, date, datetime, timedelta, timezone
+from decimal import Decimal
 from http import HTTPStatus
 from pathlib import Path
 from typing import Annotated
@@ -309,7 +311,7 @@ class CacheTests(Base):
 
     def test_value_that_is_too_large_to_share_stays_in_the_process_and_is_invalidated(self):
         a, b = self.two()
-        large = "x" * 1_000_000
+        large = "x" * 9_000_000
         a.cache.get("k", give(large))
         self.assertEqual(a.cache.get("k", never), large)
         self.assertEqual(b.cache.get("k", give("own")), "own")
@@ -445,12 +447,27 @@ class CacheTests(Base):
             enum.Enum("Int", {"A": 1}, type=int).A: 1,
             enum.Enum("Plain", {"A": "a"}).A: "a",
             date.min: "0001-01-01",
+            7.0: 7,
+            -0.0: 0,
+            0.1: "0.1",
+            1e22: 10**22,
+            Decimal("1.50"): 1.5,
+            Decimal("1E+2"): 100,
+            datetime(2027, 1, 9, 13, tzinfo=timezone(timedelta(hours=1))): datetime(2027, 1, 9, 12, tzinfo=UTC),
+            datetime(2027, 1, 9): "2027-01-09T00:00:00",
         }
         for key, raw in keys.items():
             a.cache.get(key, give("old"))
             b.cache.invalidate(raw)
             self.assertEqual(a.cache.get(key, give("new")), "new")
-        self.assertRaisesRegex(TypeError, "not datetime. Convert it to text", a.cache.get, datetime.min, never)
+        self.assertRaisesRegex(TypeError, "not complex. Convert it to text", a.cache.get, 1j, never)
+
+    def test_unequal_numbers_and_times_are_different_keys(self):
+        a, _ = self.two()
+        noon = datetime(2027, 1, 9, 12)
+        keys = [0.1 + 0.2, 0.3, math.inf, -math.inf, math.nan, Decimal("1e999999"), noon, noon.date()]
+        keys += [Decimal(f"0.{'1' * digits}") for digits in (40, 41)] + [noon.replace(tzinfo=UTC)]
+        self.assertEqual([a.cache.get(key, give(number)) for number, key in enumerate(keys)], list(range(len(keys))))
 
     def test_response_with_a_cookie_is_refused(self):
         a, _ = self.two()

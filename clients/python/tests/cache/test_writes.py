@@ -122,17 +122,16 @@ class WriteTests(Processes, SimpleTestCase):
         self.assertEqual(self.b.get_many(values), values)
 
     def test_value_that_cannot_be_shared_removes_the_old_one_and_is_reported(self):
-        for value, tags in [("x" * 1_000_000, []), (1, range(300))]:
+        for value, tags in [("x" * 9_000_000, []), (1, range(300))]:
             self.a.set("k", "old")
-            self.assertRaisesRegex(ValueError, "900 KiB", self.a.add, "k", value, tags=tags)
+            self.assertRaisesRegex(ValueError, "8 MiB", self.a.add, "k", value, tags=tags)
             self.assertEqual(self.everywhere("k"), ["old", "old"])
-            self.assertRaisesRegex(ValueError, "900 KiB", self.a.set, "k", value, tags=tags)
+            self.assertRaisesRegex(ValueError, "8 MiB", self.a.set, "k", value, tags=tags)
             self.assertEqual(self.everywhere("k"), [None, None])
-            with self.assertLogs("klatch", "WARNING") as logs, request():
+            with request():
                 self.a.get("k")
-                self.a.set("k", value, tags=tags)
-                self.assertEqual(self.a.get_or_set("k", value, tags=tags), value)
-            self.assertEqual(sum("900 KiB" in line for line in logs.output), 2)
+                self.assertRaisesRegex(ValueError, "8 MiB", self.a.set, "k", value, tags=tags)
+                self.assertRaisesRegex(ValueError, "8 MiB", self.a.get_or_set, "k", value, tags=tags)
             self.assertEqual(self.everywhere("k"), [None, None])
 
     def test_own_delete_does_not_drop_a_set_after_a_miss(self):
@@ -214,6 +213,7 @@ class WriteTests(Processes, SimpleTestCase):
             self.assertEqual(self.a.get_or_set("k", never), "written")
 
     def test_failed_add_or_incr_is_reported_and_invalidates_nothing(self):
+        self.ignore_exceptions()
         self.b.set_many({"lock": "theirs", "count": 1})
         self.tap.fail("put")
         for call in (lambda: self.a.add("lock", 1), lambda: self.a.incr("count"), lambda: self.a.touch("lock")):
@@ -223,6 +223,7 @@ class WriteTests(Processes, SimpleTestCase):
         self.assertEqual(self.tap.calls["invalidate"], 0)
 
     def test_only_the_first_set_after_a_miss_waits_for_a_store_that_is_down(self):
+        self.ignore_exceptions()
         self.tap.fail("put", "invalidate")
         self.addCleanup(self.tap.fail)
         for key in range(5):
@@ -234,6 +235,7 @@ class WriteTests(Processes, SimpleTestCase):
         until(lambda: in_request(lambda: self.a.get("k") or self.a.set("k", "value")).result())
 
     def test_set_after_a_miss_that_has_only_timed_out_removes_the_old_value_before_it_returns(self):
+        self.ignore_exceptions()
         self.a.get("another")
         self.enterContext(mock.patch.object(checks, "run_in_background"))
         for hung in (["get"], ["get", "check"]):

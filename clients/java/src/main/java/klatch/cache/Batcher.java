@@ -31,8 +31,8 @@ final class Batcher<R> {
         WAITING_READ(1),
         /** It fails if it has had no thread for three seconds, however fast the earlier calls are. */
         OPTIONAL(3),
-        /** It fails if it has had no thread for ten seconds. */
-        WRITE(10);
+        /** It has no fallback, and fails if it has had no thread for ten seconds. */
+        REQUIRED(10);
 
         private final long nanos;
 

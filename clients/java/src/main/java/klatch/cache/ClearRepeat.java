@@ -29,7 +29,7 @@ public final class ClearRepeat {
     /** The future fails with KlatchException. */
     public static CompletableFuture<ClearRepeat> send(SharedCache cache, Request request) {
         String mark = cache.scopes.newMark();
-        return cache.invalidate(request, List.of(cache.scopes.loaded, mark), true)
+        return cache.invalidate(request, List.of(cache.scopes.loaded, mark))
                 .thenCompose(ignored -> cache.caches.check(request))
                 .thenApply(check -> new ClearRepeat(cache, check, mark));
     }

@@ -10,6 +10,7 @@ import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeoutException;
+import java.util.function.Consumer;
 import klatch.cache.Batcher.Kind;
 import klatch.client.Call;
 import klatch.client.Reply;
@@ -48,6 +49,9 @@ final class Gets {
     /** For the gets that wait for another process's load. Each has one key, and one of the {@link #waitPermits}. */
     private final Batcher<Result> waiting;
 
+    /** For the gets of reads that have no fallback. */
+    private final Batcher<Result> insisted;
+
     private final Semaphore waitPermits = new Semaphore(MAX_WAITING);
 
     Gets(Calls calls, Checks checks, Fills fills) {
@@ -56,6 +60,7 @@ final class Gets {
         this.fills = fills;
         ordinary = new Batcher<>(calls, Kind.READ, THREADS, Batcher.MAX_KEYS);
         waiting = new Batcher<>(calls, Kind.WAITING_READ, MAX_WAITING, 1);
+        insisted = new Batcher<>(calls, Kind.REQUIRED, THREADS, Batcher.MAX_KEYS);
     }
 
     /**
@@ -68,6 +73,12 @@ final class Gets {
     CompletableFuture<Fetched> fetch(SharedCache cache, String key, Check check, Check since, boolean wait) {
         var get = new Get(cache, cache.scopes.ofKey(key), check, since);
         return calls.awaitBriefly(fills.after(List.of(get.scope))).thenCompose(ignored -> get.ask(wait));
+    }
+
+    /** Like {@link #fetch}, for a read that has no fallback. It fails with KlatchException after the client's timeout. */
+    CompletableFuture<Fetched> insist(SharedCache cache, String key) {
+        var get = new Get(cache, cache.scopes.ofKey(key), null, null);
+        return fills.after(List.of(get.scope)).thenCompose(ignored -> get.insist());
     }
 
     /** The get of one key. */
@@ -106,10 +117,24 @@ final class Gets {
                     .exceptionally(error -> Fetched.FAILED);
         }
 
-        private void send(List<Item<Result>> items, Purges purges, boolean carries, boolean waits) {
+        CompletableFuture<Fetched> insist() {
+            Purges purges = checks.purges;
+            Consumer<List<Item<Result>>> send = items -> complete(
+                    items, calls.send(calls.call("get", bodyOf(items, purges)).acceptValues()), null);
+            return insisted.add(Arrays.asList(cache, purges), List.of(new Item<>(scope)), trace, send)
+                    .getFirst()
+                    .thenCompose(result -> result.isLeftOut ? insist() : completedFuture(read(result, purges)));
+        }
+
+        private Map<String, Object> bodyOf(List<Item<Result>> items, Purges purges) {
             Map<String, Object> body = cache.header(purges, since);
             body.put("version", 2);
             body.put("keys", Item.scopesOf(items));
+            return body;
+        }
+
+        private void send(List<Item<Result>> items, Purges purges, boolean carries, boolean waits) {
+            Map<String, Object> body = bodyOf(items, purges);
             body.put("wait", waits);
             if (carries && check.equals(since)) {
                 body.remove("since");
@@ -138,7 +163,7 @@ final class Gets {
             if (result.check != null) {
                 check.endLike(result.check);
             }
-            return result.isLeftOut ? ask(false) : completedFuture(read(result.item, result.bytes, purges));
+            return result.isLeftOut ? ask(false) : completedFuture(read(result, purges));
         }
 
         private CompletableFuture<Fetched> fail(Throwable error) {
@@ -149,29 +174,31 @@ final class Gets {
             return (check.done.isDone() ? check.done : checks.sendAlone(check)).thenApply(ignored -> Fetched.FAILED);
         }
 
-        private Fetched read(Map<String, Object> item, byte[] bytes, Purges purges) {
+        private Fetched read(Result result, Purges purges) {
+            Map<String, Object> item = result.item;
+            Purges dating = item.containsKey("epoch") ? purges : null;
+            long epoch = ((Number) item.getOrDefault("epoch", 0)).longValue();
             boolean isPrivate = Boolean.TRUE.equals(item.get("private"));
             if (!hasStatus(item, "hit")) {
-                return new Fetched(null, hasStatus(item, "pending"), isPrivate);
+                return new Fetched(null, hasStatus(item, "pending"), isPrivate, dating, epoch);
             }
             List<String> all = new ArrayList<>(List.of(cache.scopes.all, scope));
             ((List<?>) item.getOrDefault("tags", List.of())).forEach(tag -> all.add((String) tag));
             if (!cache.entries.mayUse(all, purges)) {
                 return Fetched.FAILED;
             }
-            long epoch = ((Number) item.getOrDefault("epoch", 0)).longValue();
             long millisLeft = ((Number) item.get("ttlMs")).longValue();
-            return new Fetched(new Entry(bytes, all, isPrivate ? null : purges, epoch, millisLeft), false, isPrivate);
+            var entry = new Entry(result.bytes, all, isPrivate ? null : purges, epoch, millisLeft);
+            return new Fetched(entry, false, isPrivate, dating, epoch);
         }
     }
 
     private static void complete(List<Item<Result>> items, Reply reply, Check check) {
         List<?> results = (List<?>) reply.json().get("items");
-        boolean hasHit = results.stream().anyMatch(result -> hasStatus(Reply.object(result), "hit"));
         ByteBuffer values = reply.trailer();
         for (int i = 0; i < items.size(); i++) {
             Map<String, Object> item = Reply.object(results.get(i));
-            boolean isLeftOut = hasHit && hasStatus(item, "pending") && Boolean.TRUE.equals(item.get("private"));
+            boolean isLeftOut = hasStatus(item, "pending") && Boolean.TRUE.equals(item.get("private"));
             var bytes = new byte[((Number) item.getOrDefault("length", 0)).intValue()];
             values.get(bytes);
             items.get(i).result.complete(new Result(item, bytes, check, isLeftOut));

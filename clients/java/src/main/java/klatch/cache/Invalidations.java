@@ -3,6 +3,8 @@ package klatch.cache;
 import static java.util.concurrent.CompletableFuture.completedFuture;
 
 import java.lang.System.Logger.Level;
+import java.util.ArrayList;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
@@ -24,8 +26,20 @@ final class Invalidations {
 
     private static final long RETRY_MILLIS = 1_000;
     private static final int THREADS = 4;
-    /** Any invalidations may share a call. */
-    private static final String GROUP = "";
+
+    /** The further fields of an invalidation that stands in for a set. */
+    static final Map<String, Object> REPEATS_SET = Map.of("repeats", "set");
+
+    /** One failure of a scope. Only its identity tells it from a later one. */
+    private static final class Failure {
+        /** The further fields of its retry, which also stands for an earlier failure that has not been made good. */
+        final Map<String, Object> fields;
+
+        Failure(Failure earlier, Map<String, Object> own) {
+            boolean sparesMore = earlier != null && (earlier.fields.isEmpty() || REPEATS_SET.equals(own));
+            fields = sparesMore ? earlier.fields : own;
+        }
+    }
 
     private final Calls calls;
     private final Checks checks;
@@ -34,8 +48,8 @@ final class Invalidations {
     private final Batcher<Check> batcher;
     /** For {@link #retryNow}, which is part of a read, and so must not queue behind calls that wait out an outage. */
     private final Batcher<Check> optional;
-    /** For each scope, an object that stands for its last failure. */
-    private final Map<String, Object> failed = new ConcurrentHashMap<>();
+    /** The last failure of each scope. */
+    private final Map<String, Failure> failed = new ConcurrentHashMap<>();
 
     private final AtomicBoolean retrying = new AtomicBoolean();
     private volatile boolean closed;
@@ -47,7 +61,7 @@ final class Invalidations {
         this.checks = checks;
         this.tracing = tracing;
         this.log = log;
-        batcher = new Batcher<>(calls, Kind.WRITE, THREADS, MAX_SCOPES);
+        batcher = new Batcher<>(calls, Kind.REQUIRED, THREADS, MAX_SCOPES);
         optional = new Batcher<>(calls, Kind.OPTIONAL, THREADS, MAX_SCOPES);
     }
 
@@ -56,13 +70,34 @@ final class Invalidations {
         return !failed.isEmpty() && scopes.stream().anyMatch(failed::containsKey);
     }
 
-    /** Takes over scopes whose invalidation or put has failed. This process uses none of their values meanwhile. */
-    void retryLater(List<String> scopes, String all) {
-        var failure = new Object();
-        for (String scope : failed.size() + scopes.size() > MAX_FAILED ? List.of(all) : scopes) {
-            failed.put(scope, failure);
+    /**
+     * Takes over scopes whose invalidation or write has failed. This process uses none of their values meanwhile. For
+     * "fields", see docs/contributing/cache-protocol.md#invalidations.
+     */
+    void retryLater(List<String> scopes, String all, Map<String, Object> fields) {
+        if (failed.size() + scopes.size() <= MAX_FAILED) {
+            scopes.forEach(scope -> addFailure(scope, fields));
+        } else if (!REPEATS_SET.equals(fields)) { // a set is no reason to erase all counters
+            addFailure(all, Map.of());
         }
         scheduleRetry();
+    }
+
+    private void addFailure(String scope, Map<String, Object> fields) {
+        failed.compute(scope, (ignored, earlier) -> new Failure(earlier, fields));
+    }
+
+    /** Sends the invalidations that have failed so far. The future fails if they do so again. */
+    CompletableFuture<Void> retryAll() {
+        Map<String, Failure> batch = Map.copyOf(failed);
+        var byFields = new HashMap<Map<String, Object>, List<String>>();
+        batch.forEach((scope, failure) -> byFields.computeIfAbsent(failure.fields, ignored -> new ArrayList<>())
+                .add(scope));
+        var retries = new ArrayList<CompletableFuture<?>>();
+        byFields.forEach((fields, scopes) -> retries.add(send(scopes, fields)));
+        // A scope that has failed again meanwhile stays, because the data may have changed after this retry.
+        return CompletableFuture.allOf(retries.toArray(CompletableFuture[]::new))
+                .thenRun(() -> batch.forEach(failed::remove));
     }
 
     /**
@@ -70,21 +105,21 @@ final class Invalidations {
      * servers still use the old value, so the caller has to wait for this. The future never fails.
      */
     CompletableFuture<Void> retryNow(String scope, String all) {
-        Object failure = failed.get(scope);
+        Failure failure = failed.get(scope);
         TraceContext trace = tracing.current();
         CompletableFuture<Boolean> isWorthTrying = failing ? completedFuture(false) : calls.isAnyNodeReady();
         return isWorthTrying.thenCompose(tries -> {
             if (!tries) {
                 return completedFuture(null);
             }
-            return optional.add(GROUP, List.of(new Item<>(scope)), trace, batch -> call(batch, true))
+            return optional.add(Map.of(), List.of(new Item<>(scope)), trace, batch -> call(batch, Map.of(), true))
                     .getFirst()
                     .handle((check, error) -> {
                         if (error == null) {
                             failed.remove(scope, failure);
                         } else {
                             failing = true;
-                            retryLater(List.of(scope), all); // its success ends the outage
+                            retryLater(List.of(scope), all, Map.of()); // its success ends the outage
                         }
                         return null;
                     });
@@ -95,17 +130,19 @@ final class Invalidations {
      * Invalidates scopes. The result is a check from afterwards, or null. After a failure, the caller must call {@link
      * #retryLater}.
      */
-    CompletableFuture<Check> send(List<String> scopes) {
+    CompletableFuture<Check> send(List<String> scopes, Map<String, Object> fields) {
         List<Item<Check>> items = scopes.stream().map(Item<Check>::new).collect(Collectors.toList());
-        List<CompletableFuture<Check>> sent = batcher.add(GROUP, items, tracing.current(), batch -> call(batch, false));
+        List<CompletableFuture<Check>> sent =
+                batcher.add(fields, items, tracing.current(), batch -> call(batch, fields, false));
         return CompletableFuture.allOf(sent.toArray(CompletableFuture[]::new)).thenApply(ignored -> {
             Check check = sent.get(0).join();
             return sent.stream().allMatch(result -> result.join() == check) ? check : null;
         });
     }
 
-    private void call(List<Item<Check>> items, boolean isOptional) {
-        Map<String, Object> body = Map.of("scopes", Item.scopesOf(items));
+    private void call(List<Item<Check>> items, Map<String, Object> fields, boolean isOptional) {
+        Map<String, Object> body = new HashMap<>(fields);
+        body.put("scopes", Item.scopesOf(items));
         Call call = calls.call("invalidate", body).slack(Calls.WRITE_SLACK);
         var carried = new CarriedCheck(checks, call);
         Check check = checks.afterChange(carried.receive(calls.send(isOptional ? call.optional() : call)), true);
@@ -121,10 +158,7 @@ final class Invalidations {
 
     /** Ignores an error: the callers have had the first one, and the client logs an outage. */
     private void retry() {
-        Map<String, Object> batch = Map.copyOf(failed);
-        // A scope that has failed again meanwhile stays, because the data may have changed after this retry.
-        CompletableFuture<Void> retry = send(List.copyOf(batch.keySet())).thenRun(() -> batch.forEach(failed::remove));
-        retry.whenComplete((ignored, error) -> {
+        retryAll().whenComplete((ignored, error) -> {
             retrying.set(false);
             scheduleRetry();
         });

@@ -14,6 +14,8 @@ final class Item<R> {
 
     final String scope;
     final CompletableFuture<R> result = new CompletableFuture<>();
+    /** The epoch of the miss that a set follows, if the owner may count from it, or else null. */
+    Long missed;
 
     private final Value value;
     private final List<String> tags;
@@ -66,6 +68,8 @@ final class Item<R> {
         }
         String field = isShared() ? "length" : "digest";
         Object content = isShared() ? value.bytes.length : Base64.getEncoder().encodeToString(Sha256.of(value.bytes));
-        return Map.of("key", scope, field, content, "tags", tags, "ttlMs", value.millisLeft());
+        return missed == null
+                ? Map.of("key", scope, field, content, "tags", tags, "ttlMs", value.millisLeft())
+                : Map.of("key", scope, field, content, "tags", tags, "ttlMs", value.millisLeft(), "missed", missed);
     }
 }

@@ -10,8 +10,6 @@ public final class Lookup {
     /** A miss, although the key has a value. That value may belong to another build of the application. */
     static final Lookup UNREADABLE = new Lookup(null, Kind.UNREADABLE, false);
 
-    static final Lookup PRIVATE_UNREADABLE = new Lookup(null, Kind.UNREADABLE, true);
-
     private enum Kind {
         HIT,
         ABSENT,
@@ -22,6 +20,11 @@ public final class Lookup {
     /** Whether the process must neither keep nor share what it loads after this miss. */
     public final boolean isPrivate;
 
+    /** The leader's epoch at a miss. It belongs to {@link #purges}, which is null if the miss has none. */
+    final long epoch;
+
+    final Purges purges;
+
     private final Object value;
     private final Kind kind;
 
@@ -30,9 +33,20 @@ public final class Lookup {
     }
 
     private Lookup(Object value, Kind kind, boolean isPrivate) {
+        this(value, kind, isPrivate, null, 0);
+    }
+
+    private Lookup(Object value, Kind kind, boolean isPrivate, Purges purges, long epoch) {
         this.value = value;
         this.kind = kind;
         this.isPrivate = isPrivate;
+        this.purges = purges;
+        this.epoch = epoch;
+    }
+
+    /** Returns this miss, with what the owner has said about it. */
+    Lookup of(Fetched fetched) {
+        return new Lookup(null, kind, fetched.isPrivate, fetched.purges, fetched.epoch);
     }
 
     public boolean isHit() {

@@ -141,7 +141,7 @@ final class Miss {
 
     /** Decodes another request's result. Even that can fail, if a serialization filter rejects the value's class. */
     private CompletableFuture<Object> use(Entry entry) {
-        return CompletableFuture.supplyAsync(() -> cache.decode(entry), executor)
+        return CompletableFuture.supplyAsync(() -> cache.open(request, entry), executor)
                 .thenCompose(found -> found.isHit() ? completedFuture(found.value()) : runLoad(load));
     }
 
@@ -157,7 +157,7 @@ final class Miss {
                             if (fetched.isPending) {
                                 return pause.thenCompose(ignored -> fetch(flight, true));
                             }
-                            Lookup shared = cache.read(fetched);
+                            Lookup shared = cache.read(request, fetched);
                             if (!shared.isHit()) {
                                 return load(flight, shared);
                             }
@@ -175,6 +175,7 @@ final class Miss {
                     Value value = encode.apply(loaded);
                     Entry entry = cache.newEntry(key, value, miss.isPrivate ? null : since.purges, since.epoch);
                     boolean kept = cache.entries.keep(key, entry);
+                    request.addRead(entry.scopes);
                     trace.run(() -> cache.sendFill(key, value, entry, since, miss));
                     end(flight, entry, kept);
                     return loaded;

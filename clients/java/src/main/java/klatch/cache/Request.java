@@ -6,18 +6,28 @@ import java.util.HashSet;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.TimeUnit;
 
 /** The checks of one web request, or of one call outside a request. It is thread-safe. */
 public final class Request {
     private static final int MAX_DELETED = 1_024;
+    private static final int MAX_READ = 1_024;
     private static final int MAX_MISSES = 10_000;
     private static final int MAX_UNKEPT = 1_024;
     private static final long MAX_UNKEPT_BYTES = 16 << 20;
     /** How long the first check of a request counts for work that outlives the request. */
     private static final long AFTERMATH_NANOS = TimeUnit.MINUTES.toNanos(1);
+
+    /**
+     * A miss that a set may follow.
+     *
+     * @param since the check after which a deletion makes that set outdated. It has failed if the read has
+     */
+    record Missed(Check since, Lookup lookup) {}
 
     /**
      * The request may hold values that it has read at any time since its first check, and may use them in a load. So
@@ -30,10 +40,13 @@ public final class Request {
     /** The scopes that the request has invalidated or deleted. If one is missing, a later set only loses its value. */
     private final Set<String> deleted = new HashSet<>();
     /** For the scopes of each key that the request has missed and not written since, what {@link #takeMiss} returns. */
-    private final Map<List<String>, Check> misses = new LinkedHashMap<>();
+    private final Map<List<String>, Missed> misses = new LinkedHashMap<>();
 
     /** What the request has loaded since its latest check, but is too old for other requests, by its key's scopes. */
     private final Map<List<String>, Entry> unkept = new HashMap<>();
+
+    /** The scopes of the values that the request has read. Beyond {@link #MAX_READ}, some are missing. */
+    private volatile Set<String> read = ConcurrentHashMap.newKeySet();
 
     private long unkeptBytes;
     private boolean hasLocked;
@@ -49,6 +62,7 @@ public final class Request {
         var next = new Request();
         if (first != null && first.hasSucceeded() && System.nanoTime() - first.sentAt < AFTERMATH_NANOS) {
             next.first = first;
+            next.read = read;
         }
         return next;
     }
@@ -58,6 +72,7 @@ public final class Request {
         if (first == null) {
             first = earlier.first;
         }
+        addRead(earlier.read);
     }
 
     /** Makes the request's next read use a new check. */
@@ -147,16 +162,31 @@ public final class Request {
         return entry == null || entry.isExpired() ? null : entry;
     }
 
+    /** Notes the scopes of a value that the request has read, and from which it may build others. */
+    void addRead(Collection<String> scopes) {
+        if (read.size() <= MAX_READ) {
+            read.addAll(scopes);
+        }
+    }
+
+    /** Returns what {@link #addRead} has got, unless that is too much for a put. */
+    Optional<List<String>> read() {
+        return Optional.of(List.copyOf(read)).filter(scopes -> scopes.size() <= MAX_READ);
+    }
+
     /** Notes a miss. "scopes" are those of the cache and the key. */
-    synchronized void missed(List<String> scopes, boolean hasFailed) {
+    synchronized void missed(List<String> scopes, Lookup miss) {
         // Neither the request's own deletion nor that of a lock's last holder must drop what it loads afterwards.
         boolean isOwn = hasLocked || scopes.stream().anyMatch(deleted::contains);
         Check since = latest != null && isOwn ? latest : first;
-        if (hasFailed) {
-            misses.put(scopes, new Check());
-        } else {
-            misses.putIfAbsent(scopes, since); // the value may come from a load that began at the earlier miss
+        if (miss == Lookup.FAILED || since == null) {
+            since = new Check();
         }
+        // The value may come from a load that began at an earlier miss, and from what the request had read by then.
+        misses.merge(
+                scopes,
+                new Missed(since, miss),
+                (old, next) -> miss == Lookup.FAILED ? next : new Missed(old.since, miss));
         if (misses.size() > MAX_MISSES) {
             misses.remove(misses.keySet().iterator().next());
             hasForgottenMiss = true;
@@ -164,25 +194,32 @@ public final class Request {
     }
 
     /**
-     * Forgets the miss of a key, and returns the check after which a deletion makes its load outdated. That check has
-     * failed if the read has. Returns null if the request has not missed the key. Once it has had to forget a miss, any
+     * Forgets the miss of a key, and returns it, or null if there is none. Once the request has had to forget a miss, any
      * key counts as missed.
      */
-    synchronized Check takeMiss(List<String> scopes) {
-        Check since = misses.remove(scopes);
-        return since == null && hasForgottenMiss ? firstCheck() : since;
+    synchronized Missed takeMiss(List<String> scopes) {
+        Missed missed = misses.remove(scopes);
+        return missed == null && hasForgottenMiss ? new Missed(firstCheck(), Lookup.MISS) : missed;
     }
 
     /** Notes a write of some keys of a cache. {@link #afterChange} gets the last two arguments. */
     synchronized void wrote(String cacheScope, Collection<String> keyScopes, Check check, int renewalsAtCall) {
         keyScopes.forEach(scope -> misses.remove(List.of(cacheScope, scope)));
+        removeRead(keyScopes);
         afterChange(check, renewalsAtCall);
     }
 
     synchronized void cleared(String cacheScope, Check check, int renewalsAtCall) {
         misses.keySet().removeIf(scopes -> scopes.contains(cacheScope));
         deleted(List.of(cacheScope));
+        removeRead(List.of(cacheScope));
         afterChange(check, renewalsAtCall);
+    }
+
+    private void removeRead(Collection<String> scopes) {
+        if (read.size() <= MAX_READ) {
+            scopes.forEach(read::remove);
+        }
     }
 
     /** Notes the request's own deletion. Its sets do not count: after a dropped one, the next may be just as old. */

@@ -31,14 +31,9 @@ final class Scopes {
         return hash(prefix + 'k' + key);
     }
 
-    /** Returns a scope that nothing else has. */
-    static String random() {
-        return hash(UUID.randomUUID().toString());
-    }
-
     /** Returns a new scope for which {@link #isMark} is true. */
     String newMark() {
-        return all.substring(0, LENGTH / 2) + random().substring(LENGTH / 2);
+        return all.substring(0, LENGTH / 2) + hash(UUID.randomUUID().toString()).substring(LENGTH / 2);
     }
 
     /** Reports whether a scope is the cache's own, or begins like it. */

@@ -5,8 +5,10 @@ import static java.util.concurrent.CompletableFuture.completedFuture;
 import java.io.IOException;
 import java.lang.System.Logger.Level;
 import java.util.ArrayList;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Executor;
@@ -14,10 +16,14 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Function;
 import java.util.function.Supplier;
 import java.util.stream.Collectors;
+import klatch.cache.Request.Missed;
 import klatch.cache.Writes.Op;
+import klatch.cache.Writes.Origin;
+import klatch.client.KlatchException;
+import klatch.client.TraceContext;
 
 /**
- * One named cache. It is thread-safe, and no method blocks. No read fails because of klatch: in an outage, it misses.
+ * One named cache. It is thread-safe, and no method blocks. In an outage, only {@link #find} and the writes fail.
  *
  * <p>A read takes an executor. Unless the read can end at once, the executor runs the load function and completes the
  * future, so that the application's code cannot hold up the threads that call the nodes.
@@ -26,6 +32,9 @@ import klatch.cache.Writes.Op;
  * value, and invalidates the key in the background.
  */
 public final class SharedCache {
+    /** How often a read is sent to a node that does not know this process's position. */
+    private static final int MAX_ROUNDS = 5;
+
     final Caches caches;
     final Entries entries;
     final Scopes scopes;
@@ -36,7 +45,6 @@ public final class SharedCache {
     private final Codec codec;
 
     private final AtomicBoolean warnedOfUnreadable = new AtomicBoolean();
-    private final AtomicBoolean warnedOfSize = new AtomicBoolean();
 
     SharedCache(Caches caches, String name, long maxBytes, Codec codec) {
         this.caches = caches;
@@ -59,7 +67,7 @@ public final class SharedCache {
         }
         Check check = caches.checks.of(request);
         return after(request.ready(check), executor, () -> {
-            Lookup local = decode(entries.find(key, check));
+            Lookup local = open(request, entries.find(key, check));
             if (local.isHit()) {
                 return completedFuture(local.value());
             }
@@ -71,16 +79,41 @@ public final class SharedCache {
     public CompletableFuture<Lookup> peek(Request request, String key, Executor executor) {
         Check unsent = checkForGet(request, key);
         if (unsent != null) {
-            return fetch(key, unsent, executor);
+            return fetch(request, key, unsent, executor);
         }
         Check check = caches.checks.of(request);
         return after(request.ready(check), executor, () -> {
             if (!check.hasSucceeded()) {
                 return completedFuture(Lookup.FAILED);
             }
-            Lookup local = decode(entries.find(key, check));
-            return local == Lookup.MISS ? fetch(key, check, executor) : completedFuture(local);
+            Lookup local = open(request, entries.find(key, check));
+            return local == Lookup.MISS ? fetch(request, key, check, executor) : completedFuture(local);
         });
+    }
+
+    /**
+     * Like {@link #peek}, for a read that has no fallback. If no node responds, it waits for the client's timeout, and
+     * then fails with KlatchException.
+     */
+    public CompletableFuture<Lookup> find(Request request, String key, Executor executor) {
+        return peek(request, key, executor).thenCompose(found -> insist(request, key, found, 0, executor));
+    }
+
+    private CompletableFuture<Lookup> insist(Request request, String key, Lookup found, int round, Executor executor) {
+        if (found.isHit() || (found.purges != null && found.purges == caches.checks.purges)) {
+            return completedFuture(found);
+        }
+        if (round == MAX_ROUNDS) {
+            return CompletableFuture.failedFuture(new KlatchException(503, "The cache's nodes keep changing", null));
+        }
+        TraceContext trace = caches.tracing.current();
+        return caches.invalidations
+                .retryAll()
+                // After the first round, a node has responded, but does not know this process's position.
+                .thenCompose(ignored -> round == 0 ? completedFuture(null) : caches.checks.fresh())
+                .thenCompose(ignored -> trace.call(() -> caches.gets.insist(this, key)))
+                .whenCompleteAsync((fetched, error) -> {}, executor)
+                .thenCompose(fetched -> insist(request, key, keep(request, key, fetched), round + 1, executor));
     }
 
     /** Returns the check that the get of a key has to carry, or null unless the read needs both. */
@@ -88,30 +121,28 @@ public final class SharedCache {
         return caches.checks.covers(request) || entries.has(key) ? null : caches.checks.forGet(request);
     }
 
-    private CompletableFuture<Lookup> fetch(String key, Check check, Executor executor) {
+    private CompletableFuture<Lookup> fetch(Request request, String key, Check check, Executor executor) {
         return caches.gets
                 .fetch(this, key, check, null, false)
-                .thenApplyAsync(
-                        fetched -> {
-                            Lookup found = read(fetched);
-                            if (found.isHit()) {
-                                entries.keep(key, fetched.entry);
-                            }
-                            return found;
-                        },
-                        executor);
+                .thenApplyAsync(fetched -> keep(request, key, fetched), executor);
+    }
+
+    /** Like {@link #read}, but also keeps a hit. */
+    private Lookup keep(Request request, String key, Fetched fetched) {
+        Lookup found = read(request, fetched);
+        if (found.isHit()) {
+            entries.keep(key, fetched.entry);
+        }
+        return found;
     }
 
     /** Decodes what an owner has returned. */
-    Lookup read(Fetched fetched) {
+    Lookup read(Request request, Fetched fetched) {
         if (fetched == Fetched.FAILED) {
             return Lookup.FAILED;
         }
-        Lookup found = decode(fetched.entry);
-        if (found.isHit() || !fetched.isPrivate) {
-            return found;
-        }
-        return found.isUnreadable() ? Lookup.PRIVATE_UNREADABLE : Lookup.PRIVATE_MISS;
+        Lookup found = open(request, fetched.entry);
+        return found.isHit() ? found : found.of(fetched);
     }
 
     /**
@@ -124,7 +155,7 @@ public final class SharedCache {
         return after(request.ready(check), executor, () -> {
             Entry entry = newEntry(key, value, since.purges, since.epoch);
             boolean valid = check.hasSucceeded() && !value.isExpired() && entries.isValid(entry);
-            return completedFuture(decode(valid ? entry : null));
+            return completedFuture(open(request, valid ? entry : null));
         });
     }
 
@@ -151,6 +182,7 @@ public final class SharedCache {
         Check since = request.firstCheck();
         Entry entry = newEntry(key, value, miss.isPrivate ? null : since.purges, since.epoch);
         entries.keep(key, entry);
+        request.addRead(entry.scopes);
         return caches.calls.awaitBriefly(sendFill(key, value, entry, since, miss));
     }
 
@@ -172,28 +204,46 @@ public final class SharedCache {
 
     /** Notes that {@link #peek} has missed, so that the request's next {@link #set} of that key may be a load. */
     public void missed(Request request, String key, Lookup miss) {
-        request.missed(scopesOf(key), miss == Lookup.FAILED);
+        request.missed(scopesOf(key), miss);
     }
 
     /**
-     * Stores a value. If the request has {@linkplain #missed missed} the key, the future never fails, and the key stays
-     * empty if somebody else has deleted it meanwhile. The result is whether the value has been stored.
+     * Stores a value. If the request has {@linkplain #missed missed} the key, it stays empty if somebody else has deleted
+     * it meanwhile. The result is whether the value has been stored.
      */
     public CompletableFuture<Boolean> set(Request request, String key, Value value) {
-        Check since = request.takeMiss(scopesOf(key));
-        if (since == null) {
-            return store(request, Op.SET, key, value, null);
+        Missed missed = request.takeMiss(scopesOf(key));
+        return missed == null
+                ? store(request, Op.SET, key, value, Origin.NONE, null)
+                : setAfterMiss(request, Op.SET_AFTER_MISS, key, value, missed);
+    }
+
+    /** Like {@link #set}, but after a miss, it neither fails nor waits in an outage. */
+    public CompletableFuture<Boolean> setQuietly(Request request, String key, Value value) {
+        Missed missed = request.takeMiss(scopesOf(key));
+        if (missed == null || value.isTooLarge()) {
+            return store(request, Op.SET, key, value, Origin.NONE, null);
         }
-        if (!since.hasSucceeded()) {
-            retryAsInvalidation(List.of(scopes.ofKey(key)));
+        if (!missed.since().hasSucceeded()) {
+            caches.invalidations.retryLater(List.of(scopes.ofKey(key)), scopes.all, Map.of());
             return invalidateInstead(key);
         }
-        if (value.isTooLarge()) {
-            warn(warnedOfSize, sizeError(value).getMessage());
-            return delete(request, List.of(key)).handle((deleted, error) -> false);
-        }
-        return store(request, Op.SET_AFTER_MISS, key, value, since)
+        return setAfterMiss(request, Op.QUIET_SET, key, value, missed)
                 .exceptionallyCompose(error -> invalidateInstead(key));
+    }
+
+    /** Lets the owner disregard the deletions before the miss, unless they concern what the request has read. */
+    private CompletableFuture<Boolean> setAfterMiss(Request request, Op op, String key, Value value, Missed missed) {
+        Check since = missed.since();
+        Lookup miss = missed.lookup();
+        if (miss.purges != null && !since.isIn(miss.purges)) {
+            return store(request, op, key, value, new Origin(miss.purges, null, List.of()), miss.epoch);
+        }
+        Optional<List<String>> read =
+                miss.purges != null && miss.epoch > since.epoch ? request.read() : Optional.empty();
+        return read.isPresent()
+                ? store(request, op, key, value, new Origin(miss.purges, since.epoch, read.get()), miss.epoch)
+                : store(request, op, key, value, Origin.of(since), null);
     }
 
     /** Ends a set after a miss that has failed. That proves no outage: perhaps only one node hangs. */
@@ -203,7 +253,7 @@ public final class SharedCache {
 
     /** Stores a value. It leaves the key empty instead if somebody has deleted or written it after a check. */
     public CompletableFuture<Boolean> put(Request request, String key, Value value, Check since) {
-        return store(request, Op.PUT, key, value, since);
+        return store(request, Op.PUT, key, value, Origin.of(since), null);
     }
 
     /** Stores a value unless the key has one, and reports whether it has done so. */
@@ -212,18 +262,23 @@ public final class SharedCache {
             return CompletableFuture.failedFuture(sizeError(value));
         }
         request.locked();
-        return store(request, Op.ADD, key, value, null);
+        return store(request, Op.ADD, key, value, Origin.NONE, null);
     }
 
-    private CompletableFuture<Boolean> store(Request request, Op op, String key, Value value, Check since) {
+    private CompletableFuture<Boolean> store(
+            Request request, Op op, String key, Value value, Origin origin, Long missed) {
         if (value.isTooLarge()) {
             return delete(request, List.of(key))
                     .thenCompose(ignored -> CompletableFuture.failedFuture(sizeError(value)));
         }
-        boolean mayBeLoad = since != null && !value.followsClear;
-        return caches.writes
-                .run(this, request, op, since, List.of(item(key, value, mayBeLoad)))
-                .whenComplete((stored, error) -> forget(key));
+        Item<Writes.Result> item = item(key, value, op != Op.SET && op != Op.ADD && !value.followsClear);
+        item.missed = missed;
+        return caches.writes.run(this, request, op, origin, List.of(item)).whenComplete((stored, error) -> {
+            forget(key);
+            if (op != Op.ADD && Boolean.FALSE.equals(stored)) {
+                request.addRead(List.of(item.scope)); // it may be an old load, whose parts the next one uses again
+            }
+        });
     }
 
     /** Keeps later reads from a key's entry and flight. The write of a private value changes no epoch that could. */
@@ -234,7 +289,7 @@ public final class SharedCache {
 
     private IllegalArgumentException sizeError(Value value) {
         return new IllegalArgumentException("The cache \"" + name + "\" cannot store a value of " + value.bytes.length
-                + " bytes. The limit is " + Value.MAX_BYTES);
+                + " bytes. The limit is 8 MiB");
     }
 
     /** Removes keys on all servers, and reports whether one of them had a value. */
@@ -260,40 +315,27 @@ public final class SharedCache {
                 .map(key -> new Item<Writes.Result>(scopes.ofKey(key)))
                 .collect(Collectors.toList());
         return caches.writes
-                .run(this, request, op, null, items)
+                .run(this, request, op, Origin.NONE, items)
                 .whenComplete((ignored, error) -> keys.forEach(this::forget));
     }
 
     /** Removes all keys on all servers. */
     public CompletableFuture<Void> invalidateAll(Request request) {
-        return invalidate(request, List.of(scopes.all), true);
+        return invalidate(request, List.of(scopes.all));
     }
 
-    /** Removes written values, each named by its {@link Value#tag}. It spares what has replaced one of them since. */
-    public CompletableFuture<Void> revoke(Request request, List<String> tags) {
-        return tags.isEmpty() ? completedFuture(null) : invalidate(request, tags, false);
-    }
-
-    CompletableFuture<Void> invalidate(Request request, List<String> purged, boolean clears) {
+    CompletableFuture<Void> invalidate(Request request, List<String> purged) {
         int renewals = request.renewals();
         return caches.invalidations
-                .send(purged)
+                .send(purged, Map.of())
                 .whenComplete((check, error) -> {
                     if (error != null) {
-                        retryAsInvalidation(purged);
+                        caches.invalidations.retryLater(purged, scopes.all, Map.of());
                         caches.checks.expire();
                     }
-                    if (clears) {
-                        request.cleared(scopes.all, check, renewals);
-                    } else {
-                        request.wrote(scopes.all, List.of(), check, renewals);
-                    }
+                    request.cleared(scopes.all, check, renewals);
                 })
                 .thenApply(check -> null);
-    }
-
-    void retryAsInvalidation(List<String> failed) {
-        caches.invalidations.retryLater(failed, scopes.all);
     }
 
     /** Returns the number of values in this process, of which some may be outdated. */
@@ -317,15 +359,12 @@ public final class SharedCache {
         if (mayBeLoad) {
             tags.add(scopes.loaded);
         }
-        if (value.tag != null) {
-            tags.add(value.tag);
-        }
         return tags;
     }
 
     /** Returns the common fields of a get, a fill and a put. "since" may be null. */
     Map<String, Object> header(Purges purges, Check since) {
-        Map<String, Object> body = purges.position();
+        Map<String, Object> body = purges == null ? new HashMap<>() : purges.position();
         body.put("cache", name);
         if (since != null && since.isIn(purges)) {
             body.put("since", since.epoch);
@@ -347,20 +386,18 @@ public final class SharedCache {
         return List.of(scopes.all, scopes.ofKey(key));
     }
 
-    /** Returns a new copy of an entry's value. The entry may be null. */
-    Lookup decode(Entry entry) {
+    /** Returns a new copy of an entry's value for a request. The entry may be null. */
+    Lookup open(Request request, Entry entry) {
         if (entry == null) {
             return Lookup.MISS;
         }
+        request.addRead(entry.scopes);
         try {
             return new Lookup(codec.decode(entry.bytes));
         } catch (IOException e) {
-            warn(warnedOfUnreadable, "an unreadable value of the cache \"" + name + "\" is a miss: " + e);
+            Level level = warnedOfUnreadable.getAndSet(true) ? Level.DEBUG : Level.WARNING;
+            caches.log.write(level, "klatch: an unreadable value of the cache \"" + name + "\" is a miss: " + e, null);
             return Lookup.UNREADABLE;
         }
-    }
-
-    private void warn(AtomicBoolean warned, String message) {
-        caches.log.write(warned.getAndSet(true) ? Level.DEBUG : Level.WARNING, "klatch: " + message, null);
     }
 }

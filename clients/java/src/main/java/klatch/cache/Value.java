@@ -6,16 +6,14 @@ import java.util.concurrent.TimeUnit;
 
 /** An encoded value that is about to be cached. Its TTL runs from its creation. */
 public final class Value {
-    /** The largest value that an owner takes. */
-    public static final int MAX_BYTES = 900 << 10;
-    /** The nodes forget invalidations soon after this time. */
-    public static final Duration MAX_TTL = Duration.ofDays(28);
+    /** The largest value that an owner takes: 8 MiB, and room for its encoding. */
+    public static final int MAX_BYTES = (8 << 20) + 1024;
+    /** The TTL of a value that does not expire. */
+    public static final Duration MAX_TTL = Duration.ofDays(100 * 365);
 
     public final byte[] bytes;
     /** The few other keys whose deletion or write also removes this value. */
     final List<String> aliases;
-    /** A tag that no other value has, for {@link SharedCache#revoke}, or null. */
-    public final String tag;
     /** Whether a transaction writes the value by hand after its own clear, whose {@link ClearRepeat} must spare it. */
     final boolean followsClear;
 
@@ -25,22 +23,20 @@ public final class Value {
     public Value(byte[] bytes, Duration ttl, List<String> aliases) {
         this.bytes = bytes;
         this.aliases = aliases;
-        tag = null;
         followsClear = false;
         expires = System.nanoTime() + (ttl.compareTo(MAX_TTL) < 0 ? ttl : MAX_TTL).toNanos();
     }
 
-    private Value(Value original, boolean followsClear) {
+    private Value(Value original) {
         bytes = original.bytes;
         aliases = original.aliases;
-        tag = Scopes.random();
-        this.followsClear = followsClear;
+        followsClear = true;
         expires = original.expires;
     }
 
-    /** Returns this value with a {@link #tag}. */
-    public Value revocable(boolean afterClear) {
-        return new Value(this, afterClear);
+    /** Returns this value with {@link #followsClear}. */
+    public Value afterClear() {
+        return new Value(this);
     }
 
     public boolean isTooLarge() {

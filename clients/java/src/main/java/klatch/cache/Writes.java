@@ -1,7 +1,7 @@
 package klatch.cache;
 
 import java.util.ArrayList;
-import java.util.Arrays;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -25,6 +25,8 @@ final class Writes {
     enum Op {
         SET("set"),
         SET_AFTER_MISS("put"),
+        /** The same, as the end of a read that must not wait in an outage. */
+        QUIET_SET("put"),
         PUT("put"),
         ADD("add"),
         DELETE("delete"),
@@ -34,6 +36,21 @@ final class Writes {
 
         Op(String text) {
             this.text = text;
+        }
+    }
+
+    /**
+     * When a "put" has begun.
+     *
+     * @param purges those to which the epochs belong, also that of an item's miss. It may be null
+     * @param since the epoch after which a deletion makes the owner drop the value, or null if it is unknown
+     * @param read the scopes that the request has read, if an item has the epoch of its miss
+     */
+    record Origin(Purges purges, Long since, List<String> read) {
+        static final Origin NONE = new Origin(null, null, List.of());
+
+        static Origin of(Check since) {
+            return since.hasSucceeded() ? new Origin(since.purges, since.epoch, List.of()) : NONE;
         }
     }
 
@@ -55,33 +72,30 @@ final class Writes {
     private final Fills fills;
     private final Invalidations invalidations;
     private final Batcher<Result> ordinary;
-    /** A set after a miss is part of a read, so it must not queue behind writes that wait out an outage. */
-    private final Batcher<Result> afterMiss;
+    /** A quiet set must not queue behind writes that wait out an outage. */
+    private final Batcher<Result> quiet;
 
     Writes(Calls calls, Checks checks, Fills fills, Invalidations invalidations) {
         this.calls = calls;
         this.checks = checks;
         this.fills = fills;
         this.invalidations = invalidations;
-        ordinary = new Batcher<>(calls, Kind.WRITE, THREADS, Batcher.MAX_KEYS);
-        afterMiss = new Batcher<>(calls, Kind.OPTIONAL, THREADS, Batcher.MAX_KEYS);
+        ordinary = new Batcher<>(calls, Kind.REQUIRED, THREADS, Batcher.MAX_KEYS);
+        quiet = new Batcher<>(calls, Kind.OPTIONAL, THREADS, Batcher.MAX_KEYS);
     }
 
-    /**
-     * Writes items. The result is whether a value has been stored or deleted. It fails with KlatchException.
-     *
-     * @param since the check after which a deletion makes the owner drop the value. It is null unless the op is "put"
-     */
-    CompletableFuture<Boolean> run(SharedCache cache, Request request, Op op, Check since, List<Item<Result>> items) {
+    /** Writes items. The result is whether a value has been stored or deleted. It fails with KlatchException. */
+    CompletableFuture<Boolean> run(SharedCache cache, Request request, Op op, Origin origin, List<Item<Result>> items) {
         List<String> scopes = Item.scopesOf(items);
-        List<Object> fields = since == null ? List.of(cache, op) : Arrays.asList(cache, op, since.purges, since.epoch);
-        Batcher<Result> batcher = op == Op.SET_AFTER_MISS ? afterMiss : ordinary;
+        List<Object> fields = List.of(cache, op, origin);
+        Batcher<Result> batcher = op == Op.QUIET_SET ? quiet : ordinary;
+        Map<String, Object> repeats = repeatOf(op);
         TraceContext trace = cache.caches.tracing.current();
         int renewals = request.renewals();
         CompletableFuture<List<Result>> written = fills.after(scopes)
                 .thenCompose(ignored ->
-                        all(batcher.add(fields, items, trace, batch -> new Put(cache, op, since).run(batch))));
-        if (op == Op.SET_AFTER_MISS) {
+                        all(batcher.add(fields, items, trace, batch -> new Put(cache, op, origin).run(batch))));
+        if (op == Op.QUIET_SET) {
             calls.ifStuckInOutage(written, () -> {
                 var outage = new KlatchException(503, "No klatch node is ready", null);
                 items.forEach(item -> item.result.completeExceptionally(outage));
@@ -90,7 +104,7 @@ final class Writes {
         }
         return written.whenComplete((results, error) -> {
                     if (error != null && op != Op.ADD) {
-                        cache.retryAsInvalidation(scopes);
+                        invalidations.retryLater(scopes, cache.scopes.all, repeats);
                     }
                     if (error != null) {
                         checks.expire();
@@ -101,6 +115,20 @@ final class Writes {
                     request.wrote(cache.scopes.all, scopes, error == null ? checkOf(results) : null, renewals);
                 })
                 .thenApply(Writes::takeEffects);
+    }
+
+    /** Returns the further fields of the invalidation that stands in for a write if that fails. */
+    private Map<String, Object> repeatOf(Op op) {
+        Purges purges = checks.purges;
+        return switch (op) {
+            case SET, SET_AFTER_MISS -> Invalidations.REPEATS_SET;
+            case DELETE, DELETE_LOADED -> {
+                Map<String, Object> fields = op == Op.DELETE && purges != null ? purges.position() : new HashMap<>();
+                fields.put("repeats", "delete");
+                yield fields;
+            }
+            default -> Map.of();
+        };
     }
 
     private static CompletableFuture<List<Result>> all(List<CompletableFuture<Result>> results) {
@@ -127,13 +155,13 @@ final class Writes {
     private final class Put {
         private final SharedCache cache;
         private final Op op;
-        private final Check since;
+        private final Origin origin;
         private final String id = UUID.randomUUID().toString();
 
-        Put(SharedCache cache, Op op, Check since) {
+        Put(SharedCache cache, Op op, Origin origin) {
             this.cache = cache;
             this.op = op;
-            this.since = since;
+            this.origin = origin;
         }
 
         void run(List<Item<Result>> items) {
@@ -162,7 +190,7 @@ final class Writes {
                 if (op != Op.DELETE && op != Op.DELETE_LOADED) {
                     throw e;
                 }
-                Blocking.join(invalidations.send(Item.scopesOf(items)));
+                Blocking.join(invalidations.send(Item.scopesOf(items), Map.of()));
                 items.forEach(item -> item.result.complete(new Result(false, null)));
                 return List.of();
             }
@@ -194,18 +222,22 @@ final class Writes {
         }
 
         private Call callFor(List<Item<Result>> items) {
-            Map<String, Object> body = cache.header(checks.purges, since);
+            Purges purges = checks.purges;
+            Map<String, Object> body = cache.header(purges, null);
+            if (!purges.equals(origin.purges)) {
+                items.forEach(item -> item.missed = null); // the owner then leaves the keys of a "put" empty
+            } else if (origin.since != null) {
+                body.put("since", origin.since);
+                body.put("read", origin.read);
+            }
             body.put("op", op.text);
             body.put("id", id);
             body.put("items", Item.jsonOf(items));
-            if (since != null) {
-                body.putIfAbsent("since", 0); // that check has failed, or its epoch may be that of another store
-            }
-            if (op == Op.SET_AFTER_MISS) {
+            if (op == Op.SET_AFTER_MISS || op == Op.QUIET_SET) {
                 body.put("afterMiss", true);
             }
             Call call = calls.call("put", body).values(Item.valuesOf(items)).slack(Calls.WRITE_SLACK);
-            return op == Op.SET_AFTER_MISS ? call.optional() : call;
+            return op == Op.QUIET_SET ? call.optional() : call;
         }
     }
 }

@@ -3,6 +3,7 @@ package klatch.spring.cache;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.CompletableFuture;
 import klatch.cache.Check;
 import klatch.cache.Lookup;
 import klatch.cache.SharedCache;
@@ -14,6 +15,8 @@ import klatch.cache.SharedCache;
 final class Annotations {
     /** The last check from before the method could change its data. It is null unless it has a {@code @CachePut}. */
     volatile Check beforeChange;
+    /** Completes when {@link #beforeChange} is final. */
+    volatile CompletableFuture<Void> checked = CompletableFuture.completedFuture(null);
     /** The thread that is running the interceptor, and not the method's body, or null. */
     volatile Thread interceptor;
 

@@ -6,6 +6,7 @@ import java.util.Collection;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.stream.Collectors;
@@ -27,22 +28,28 @@ final class CacheProperties {
             .withAnnotations(AnnotationUtils.synthesizeAnnotation(
                     Map.of("value", ChronoUnit.SECONDS), DurationUnit.class, null));
 
+    /** Whether a hand-written read misses in an outage, and the put after its miss does not fail either. */
+    final boolean ignoresErrors;
+
+    /** It is null unless the application has set one. */
     private final Duration defaultTtl;
+
     private final long defaultMaxBytes;
     private final List<String> names;
     private final Map<CacheLimit, Duration> ttls = new LinkedHashMap<>();
     private final Map<CacheLimit, Long> sizes = new LinkedHashMap<>();
     /** By the name of each cache that has stored a value. */
-    private final Map<String, Duration> matchedTtls = new ConcurrentHashMap<>();
+    private final Map<String, Optional<Duration>> matchedTtls = new ConcurrentHashMap<>();
 
     /** Reads the properties, and ignores those of another cache, which a test or a move to klatch may still have. */
     CacheProperties(Environment environment) {
         Set<ConfigurationPropertyName> unknown =
                 new Settings(environment).names(ConfigurationPropertyName.of("klatch.cache"));
-        List.of("enabled", "application", "evict-only", "ttl", "max-bytes", "caches")
+        List.of("enabled", "application", "evict-only", "ignore-errors", "ttl", "max-bytes", "caches")
                 .forEach(name -> unknown.remove(ConfigurationPropertyName.of("klatch.cache." + name)));
         refuse(unknown, "");
         Binder binder = Binder.get(environment);
+        ignoresErrors = binder.bind("klatch.cache.ignore-errors", Boolean.class).orElse(false);
         defaultTtl = ttl(binder, ConfigurationPropertyName.of("klatch.cache.ttl"));
         defaultMaxBytes = maxBytes(binder, ConfigurationPropertyName.of("klatch.cache.max-bytes"));
         names = binder.bind("spring.cache.cache-names", Bindable.listOf(String.class))
@@ -57,8 +64,8 @@ final class CacheProperties {
     }
 
     private static Duration ttl(Binder binder, ConfigurationPropertyName property) {
-        Duration ttl = binder.bind(property, SECONDS).orElse(Duration.ofMinutes(10));
-        Assert.state(ttl.toMillis() > 0, property + " must be positive");
+        Duration ttl = binder.bind(property, SECONDS).orElse(null);
+        Assert.state(ttl == null || ttl.toMillis() > 0, property + " must be positive");
         return ttl;
     }
 
@@ -90,8 +97,9 @@ final class CacheProperties {
         return names;
     }
 
-    Duration ttl(String cache) {
-        return matchedTtls.computeIfAbsent(cache, name -> match(ttls, name, defaultTtl));
+    /** Returns the TTL that the application has set for a cache. */
+    Optional<Duration> ttl(String cache) {
+        return matchedTtls.computeIfAbsent(cache, name -> Optional.ofNullable(match(ttls, name, defaultTtl)));
     }
 
     long maxBytes(String cache) {

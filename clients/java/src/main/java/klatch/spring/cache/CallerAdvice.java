@@ -66,7 +66,10 @@ final class CallerAdvice implements MethodInterceptor {
         ReactiveAdapter adapter = Callers.HAS_REACTOR
                 ? ReactiveAdapterRegistry.getSharedInstance().getAdapter(type)
                 : null;
-        Caller caller = begin(invocation, CompletableFuture.class == type || adapter != null);
+        Caller caller = new Caller(callers.get().current(), CompletableFuture.class == type || adapter != null);
+        if (hasCachePut(invocation)) {
+            checkBeforeChange(caller, adapter != null && ReactiveCall.mustNotBlock());
+        }
         if (CompletableFuture.class == type) {
             return invokeFuture(invocation, caller);
         }
@@ -84,19 +87,24 @@ final class CallerAdvice implements MethodInterceptor {
     }
 
     /**
-     * Creates the Caller of a method. A {@code @CachePut} needs a check from before the method changes its data. An
-     * asynchronous method can neither block for a new check nor leave its caller's thread, so it takes an earlier one.
+     * Gives a {@code @CachePut} a check from after its call, and from before the method changes its data. On an event loop,
+     * the subscription to the method's publisher waits for that check. In a transaction, the put gets a later one.
      */
-    private Caller begin(MethodInvocation invocation, boolean async) {
-        var caller = new Caller(callers.get().current(), async);
-        if (hasCachePut(invocation)) {
-            Caches caches = callers.get().caches;
-            if (!async) {
-                caches.check(caller.request).join();
-            }
-            caller.annotations.beforeChange = caches.lastCheck();
+    private void checkBeforeChange(Caller caller, boolean isOnEventLoop) {
+        Caches caches = callers.get().caches;
+        Annotations annotations = caller.annotations;
+        annotations.beforeChange = caches.lastCheck();
+        if (callers.get().threadTransaction() != null) {
+            return;
         }
-        return caller;
+        caller.request.checkAgain();
+        CompletableFuture<Void> checked =
+                caches.check(caller.request).thenRun(() -> annotations.beforeChange = caches.lastCheck());
+        if (isOnEventLoop) {
+            annotations.checked = resume(checked);
+        } else {
+            checked.join();
+        }
     }
 
     private boolean hasCachePut(MethodInvocation invocation) {

@@ -14,6 +14,8 @@ final class Encoder implements Codec {
 
     private static final byte OBJECT = 1;
 
+    private static final Duration LOAD_TTL = Duration.ofMinutes(10);
+
     private final CacheProperties properties;
     private final SerialCodec standard;
     private final CacheSerializer serializer;
@@ -27,14 +29,15 @@ final class Encoder implements Codec {
         this.ttls = ttls;
     }
 
-    Value encode(String cache, Object key, Object value) {
-        return new Value(bytesOf(value), ttlOf(cache, key, value), Keys.aliasesOf(key));
+    /** Unless the application has set a TTL, only the result of a load expires. */
+    Value encode(String cache, Object key, Object value, boolean isLoad) {
+        return new Value(bytesOf(value), ttlOf(cache, key, value, isLoad), Keys.aliasesOf(key));
     }
 
-    private Duration ttlOf(String cache, Object key, Object value) {
+    private Duration ttlOf(String cache, Object key, Object value, boolean isLoad) {
         Duration ttl = ttls == null ? null : ttls.getTimeToLive(cache, key, value);
         if (ttl == null) {
-            return properties.ttl(cache);
+            return properties.ttl(cache).orElse(isLoad ? LOAD_TTL : Value.MAX_TTL);
         }
         if (ttl.isZero()) {
             return Value.MAX_TTL;

@@ -63,7 +63,7 @@ final class InMemoryCache extends ConcurrentMapCache {
     }
 
     private <T> T keep(Object key, T value) {
-        put(key, value);
+        store(key, encoder.encode(getName(), key, value, true));
         return value;
     }
 
@@ -79,7 +79,7 @@ final class InMemoryCache extends ConcurrentMapCache {
 
     @Override
     public void put(Object key, Object value) {
-        store(key, encoder.encode(getName(), key, value));
+        store(key, encoder.encode(getName(), key, value, false));
     }
 
     private synchronized void store(Object key, Value value) {
@@ -93,7 +93,7 @@ final class InMemoryCache extends ConcurrentMapCache {
 
     @Override
     public synchronized ValueWrapper putIfAbsent(Object key, Object object) {
-        Value value = encoder.encode(getName(), key, object);
+        Value value = encoder.encode(getName(), key, object, false);
         Value existing = find(Keys.textOf(key));
         if (existing == null) {
             store(key, value);

@@ -28,16 +28,18 @@ final class KlatchCache implements Cache {
     private final String name;
     private final Encoder encoder;
     private final Callers callers;
+    private final boolean ignoresErrors;
     /** The call of a method during which this object was handed out, or null. */
     private final Caller call;
     /** Whether Spring's interceptor has got this object, and not the method's body. */
     private final boolean isForInterceptor;
 
-    KlatchCache(String name, SharedCache shared, Encoder encoder, Callers callers) {
+    KlatchCache(String name, SharedCache shared, Encoder encoder, Callers callers, boolean ignoresErrors) {
         this.name = name;
         this.shared = shared;
         this.encoder = encoder;
         this.callers = callers;
+        this.ignoresErrors = ignoresErrors;
         statistics = new Statistics();
         call = null;
         isForInterceptor = false;
@@ -49,6 +51,7 @@ final class KlatchCache implements Cache {
         shared = cache.shared;
         encoder = cache.encoder;
         callers = cache.callers;
+        ignoresErrors = cache.ignoresErrors;
         statistics = cache.statistics;
         this.call = call;
         isForInterceptor = call.annotations.isIntercepting();
@@ -115,7 +118,8 @@ final class KlatchCache implements Cache {
     /** The future has null after a miss. */
     private CompletableFuture<ValueWrapper> find(
             Caller caller, boolean byAnnotation, Object key, String text, Executor executor) {
-        return peek(caller, callers.transactionOf(caller), key, text, executor).thenApply(found -> {
+        var read = new Read(caller, text, byAnnotation || ignoresErrors, executor);
+        return read.in(callers.transactionOf(caller), key).thenApply(found -> {
             if (found.isHit()) {
                 statistics.hits.increment();
                 return new SimpleValueWrapper(found.value());
@@ -145,18 +149,20 @@ final class KlatchCache implements Cache {
             return load.countHit(afterWrites(
                     caller,
                     executor,
-                    () -> shared.get(caller.request, text, load, value -> encode(key, value), executor)));
+                    () -> shared.get(caller.request, text, load, value -> encode(key, value, true), executor)));
         }
         // The load may read rows that are not committed, so nobody else may get its result yet, or wait for it.
-        return load.countHit(peek(caller, transaction, key, text, executor).thenCompose(found -> {
-            if (found.isHit()) {
-                return completedFuture(found.value());
-            }
-            return load.get().thenApply(value -> {
-                transaction.add(this, text, Change.loaded(caller.request, encode(key, value), found));
-                return value;
-            });
-        }));
+        return load.countHit(new Read(caller, text, true, executor)
+                .in(transaction, key)
+                .thenCompose(found -> {
+                    if (found.isHit()) {
+                        return completedFuture(found.value());
+                    }
+                    return load.get().thenApply(value -> {
+                        transaction.add(this, text, Change.loaded(caller.request, encode(key, value, true), found));
+                        return value;
+                    });
+                }));
     }
 
     /** Runs a load function as its caller, on whichever thread. */
@@ -195,38 +201,56 @@ final class KlatchCache implements Cache {
         }
     }
 
-    /** Reads a key as a transaction sees it. The transaction may be null. */
-    private CompletableFuture<Lookup> peek(
-            Caller caller, Transaction transaction, Object key, String text, Executor executor) {
-        return afterWrites(caller, executor, () -> {
-            Change change = transaction == null ? null : transaction.find(this, text);
-            if (change == null && transaction != null && hasChangedAlias(transaction, key)) {
-                change = Change.evicted(caller.request);
-            }
-            return change == null ? shared.peek(caller.request, text, executor) : peek(caller, text, change, executor);
-        });
-    }
+    /** One read that waits for nobody's load. */
+    private final class Read {
+        private final Caller caller;
+        private final String text;
+        /** Whether it misses in an outage, instead of failing. */
+        private final boolean isQuiet;
 
-    private boolean hasChangedAlias(Transaction transaction, Object key) {
-        return Keys.aliasesOf(key).stream()
-                .map(alias -> transaction.find(this, alias))
-                .anyMatch(change -> change != null && change.miss == null);
-    }
+        private final Executor executor;
 
-    private CompletableFuture<Lookup> peek(Caller caller, String text, Change change, Executor executor) {
-        boolean isReadable = change.since != null && (change.miss == null || !change.miss.isPrivate);
-        CompletableFuture<Lookup> own = isReadable
-                ? shared.peekWithheld(caller.request, text, change.value, change.since, executor)
-                : completedFuture(Lookup.MISS);
-        return own.thenCompose(found -> {
-            if (found.isHit()) {
-                return own;
-            }
-            // The cache may have the old row, which another request has loaded since the transaction's eviction.
-            return change.hidesCache()
-                    ? shared.skip(caller.request, executor)
-                    : shared.peek(caller.request, text, executor);
-        });
+        Read(Caller caller, String text, boolean isQuiet, Executor executor) {
+            this.caller = caller;
+            this.text = text;
+            this.isQuiet = isQuiet;
+            this.executor = executor;
+        }
+
+        /** Reads the key as a transaction sees it. The transaction may be null. */
+        CompletableFuture<Lookup> in(Transaction transaction, Object key) {
+            return afterWrites(caller, executor, () -> {
+                Change change = transaction == null ? null : transaction.find(KlatchCache.this, text);
+                if (change == null && transaction != null && hasChangedAlias(transaction, key)) {
+                    change = Change.evicted(caller.request);
+                }
+                return change == null ? fromCache() : after(change);
+            });
+        }
+
+        private boolean hasChangedAlias(Transaction transaction, Object key) {
+            return Keys.aliasesOf(key).stream()
+                    .map(alias -> transaction.find(KlatchCache.this, alias))
+                    .anyMatch(change -> change != null && change.miss == null);
+        }
+
+        private CompletableFuture<Lookup> after(Change change) {
+            boolean isReadable = change.since != null && (change.miss == null || !change.miss.isPrivate);
+            CompletableFuture<Lookup> own = isReadable
+                    ? shared.peekWithheld(caller.request, text, change.value, change.since, executor)
+                    : completedFuture(Lookup.MISS);
+            return own.thenCompose(found -> {
+                if (found.isHit()) {
+                    return own;
+                }
+                // The cache may have the old row, which another request has loaded since the transaction's eviction.
+                return change.hidesCache() ? shared.skip(caller.request, executor) : fromCache();
+            });
+        }
+
+        private CompletableFuture<Lookup> fromCache() {
+            return isQuiet ? shared.peek(caller.request, text, executor) : shared.find(caller.request, text, executor);
+        }
     }
 
     private static <T> CompletableFuture<T> afterWrites(
@@ -235,8 +259,8 @@ final class KlatchCache implements Cache {
         return writes.isDone() ? read.get() : writes.thenComposeAsync(ignored -> read.get(), executor);
     }
 
-    private Value encode(Object key, Object value) {
-        Value encoded = encoder.encode(name, key, value);
+    private Value encode(Object key, Object value, boolean isLoad) {
+        Value encoded = encoder.encode(name, key, value, isLoad);
         statistics.puts.increment();
         return encoded;
     }
@@ -244,14 +268,12 @@ final class KlatchCache implements Cache {
     @Override
     public void put(Object key, Object object) {
         String text = Keys.textOf(key);
-        Value value = encode(key, object);
         Caller annotated = annotatedCall(text);
+        Lookup miss = annotated == null ? null : annotated.annotations.takeMiss(shared, text);
+        Value value = encode(key, object, miss != null);
         if (annotated == null) {
             set(writer(), text, value);
-            return;
-        }
-        Lookup miss = annotated.annotations.takeMiss(shared, text);
-        if (miss != null) {
+        } else if (miss != null) {
             fill(annotated, text, value, miss);
         } else {
             cachePut(annotated, text, value);
@@ -267,20 +289,12 @@ final class KlatchCache implements Cache {
     /** Stores a hand-written put. */
     private void set(Caller caller, String key, Value given) {
         Request request = caller.request;
-        Value value = revocable(caller, given);
-        var stored = new CompletableFuture<Boolean>();
-        note(caller, key, Change.written(request, value, stored));
-        caller.write(() -> shared.set(request, key, value)
-                .whenComplete((result, error) -> stored.complete(error == null && result)));
-    }
-
-    /** Prepares a hand-written value for a rollback, if the caller has a transaction or may still get one. */
-    private Value revocable(Caller caller, Value value) {
         Transaction transaction = callers.transactionOf(caller);
-        if (transaction == null && caller.earlyWrites == null) {
-            return value;
-        }
-        return value.revocable(transaction != null && transaction.hasCleared(this));
+        Value value = transaction != null && transaction.hasCleared(this) ? given.afterClear() : given;
+        var stored = new CompletableFuture<Boolean>();
+        note(caller, key, Change.written(request, stored));
+        caller.write(() -> (ignoresErrors ? shared.setQuietly(request, key, value) : shared.set(request, key, value))
+                .whenComplete((result, error) -> stored.complete(error == null && result)));
     }
 
     /** Stores the result of {@code @Cacheable}. */
@@ -325,23 +339,20 @@ final class KlatchCache implements Cache {
     public ValueWrapper putIfAbsent(Object key, Object object) {
         String text = Keys.textOf(key);
         Caller caller = reader();
-        Value value = revocable(caller, encoder.encode(name, key, object));
+        Value value = encoder.encode(name, key, object, false);
         caller.afterWrites().join();
         for (int adds = 0; adds < MAX_ADDS; adds++) {
             if (Blocking.join(shared.add(caller.request, text, value))) {
                 statistics.puts.increment();
-                note(caller, text, Change.written(caller.request, value, completedFuture(true)));
+                note(caller, text, Change.written(caller.request, completedFuture(true)));
                 return null;
             }
-            Lookup found = Blocking.run(executor -> shared.peek(caller.request, text, executor));
+            Lookup found = Blocking.run(executor -> shared.find(caller.request, text, executor));
             if (found.isHit()) {
                 return new SimpleValueWrapper(found.value());
             }
             if (found.isUnreadable()) {
                 throw unreadable(name, null);
-            }
-            if (found == Lookup.FAILED) {
-                break;
             }
         }
         throw new KlatchException(503, "putIfAbsent cannot read a value of the cache \"" + name + "\"", null);

@@ -43,7 +43,7 @@ final class KlatchCacheManager implements CacheManager {
         KlatchCache cache = caches.get(name);
         if (cache == null) {
             SharedCache shared = callers.caches.create(name, properties.maxBytes(name), encoder);
-            cache = new KlatchCache(name, shared, encoder, callers);
+            cache = new KlatchCache(name, shared, encoder, callers, properties.ignoresErrors);
             caches.put(name, cache);
             for (Consumer<KlatchCache> observer : observers) {
                 observer.accept(cache);

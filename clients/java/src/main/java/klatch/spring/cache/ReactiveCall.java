@@ -11,6 +11,7 @@ import org.springframework.core.ReactiveAdapter;
 import reactor.core.publisher.Flux;
 import reactor.core.publisher.Mono;
 import reactor.core.publisher.Signal;
+import reactor.core.scheduler.Schedulers;
 import reactor.util.context.ContextView;
 
 /**
@@ -18,7 +19,8 @@ import reactor.util.context.ContextView;
  *
  * <p>Spring's interceptor runs on the calling thread, because a key may depend on that thread's user or tenant. The web
  * request and a reactive transaction are only in the subscriber's context, so the interceptor's read of the cache waits
- * for the subscription. The subscription stays on its thread too: Spring computes the key of a put when the value arrives.
+ * for the subscription. The subscription stays on its thread too, since Spring computes the key of a put when the value
+ * arrives. Only a {@code @CachePut} on an event loop may have to wait for its check.
  */
 final class ReactiveCall {
     private final CallerAdvice advice;
@@ -39,6 +41,10 @@ final class ReactiveCall {
         transactionAtCall = callers.threadTransaction();
     }
 
+    static boolean mustNotBlock() {
+        return Schedulers.isInNonBlockingThread();
+    }
+
     /** Runs Spring's interceptor, and returns the method's result. */
     Object run(ReactiveAdapter adapter) throws Throwable {
         Object result = intercept(adapter);
@@ -47,6 +53,7 @@ final class ReactiveCall {
         }
         Flux<Object> values = Flux.deferContextual(context -> reactiveTransaction()
                 .doOnNext(transaction -> subscribe(context, transaction))
+                .then(Mono.fromFuture(caller.annotations.checked.copy()))
                 .thenMany(adapter.toPublisher(result))
                 .materialize()
                 .concatMap(this::afterWrites)

@@ -41,34 +41,30 @@ final class Transaction {
         volatile Check since;
 
         private final Request request;
-        /** The {@link Value#tag} of a hand-written put, or null. */
-        private final String tag;
 
-        private Change(Request request, Value value, Lookup miss, CompletableFuture<Boolean> stored, String tag) {
+        private Change(Request request, Value value, Lookup miss, CompletableFuture<Boolean> stored) {
             this.request = request;
             this.value = value;
             this.miss = miss;
             this.stored = stored;
-            this.tag = tag;
         }
 
         static Change evicted(Request request) {
-            return new Change(request, null, null, null, null);
+            return new Change(request, null, null, null);
         }
 
         static Change loaded(Request request, Value value, Lookup miss) {
-            var change = new Change(request, value, miss, null, null);
+            var change = new Change(request, value, miss, null);
             change.since = request.firstCheck();
             return change;
         }
 
         static Change put(Request request, Value value) {
-            return new Change(request, value, null, null, null);
+            return new Change(request, value, null, null);
         }
 
-        /** The value must be {@linkplain Value#revocable revocable}. */
-        static Change written(Request request, Value value, CompletableFuture<Boolean> stored) {
-            return new Change(request, null, null, stored, value.tag);
+        static Change written(Request request, CompletableFuture<Boolean> stored) {
+            return new Change(request, null, null, stored);
         }
 
         /** Reports whether a hand-written put has stored its value. The put must have ended. */
@@ -109,7 +105,7 @@ final class Transaction {
 
         Change find(String key) {
             Change change = byKey.get(key);
-            if (change == null || isCurrent(key)) {
+            if (change == null || isCurrent(key) || (change.stored != null && !evicted.contains(key))) {
                 return change == null ? cleared : change;
             }
             return change.miss == null ? Change.evicted(change.request) : null;
@@ -156,7 +152,9 @@ final class Transaction {
                 if (cleared == null) {
                     return sendKeys(null);
                 }
-                return byKey.keySet().stream().anyMatch(this::hasCommittedPut)
+                return byKey.keySet().stream()
+                                .anyMatch(key ->
+                                        hasCommittedPut(key) || byKey.get(key).isStored())
                         ? sendKeys(ClearRepeat.send(cache.shared, cleared.request))
                         : cache.shared.invalidateAll(cleared.request);
             });
@@ -171,13 +169,9 @@ final class Transaction {
         private CompletableFuture<Void> sendKeys(CompletableFuture<ClearRepeat> clear) {
             SharedCache shared = cache.shared;
             var calls = new ArrayList<CompletableFuture<?>>(clear == null ? List.of() : List.of(clear));
-            var revoked = new ArrayList<String>();
             var dropped = new ArrayList<String>();
             var repeated = new ArrayList<String>();
             byKey.forEach((key, change) -> {
-                if (change.isStored() && !isCurrent(key)) {
-                    revoked.add(change.tag);
-                }
                 if (change.miss != null) {
                     if (isCurrent(key)) {
                         calls.add(shared.fill(change.request, key, change.value, change.miss));
@@ -188,11 +182,10 @@ final class Transaction {
                     }
                 } else if (evicted.contains(key)) {
                     repeated.add(key); // also after a rollback, because a commit that has failed may have taken effect
-                } else if (!change.isStored()) {
-                    dropped.add(key); // it may be a put after a miss in an outage, which must not fail the commit
+                } else if (!change.isStored() && isCurrent(key)) {
+                    dropped.add(key); // its caller has had any error, so this must not fail the commit
                 }
             });
-            calls.add(shared.revoke(request, revoked));
             calls.add(shared.deleteLoaded(request, repeated));
             calls.add(shared.deleteLoadedQuietly(request, dropped));
             return allOf(calls);

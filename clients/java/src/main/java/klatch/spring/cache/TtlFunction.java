@@ -6,7 +6,7 @@ import java.time.Duration;
 @FunctionalInterface
 public interface TtlFunction {
     /**
-     * Returns the TTL of a value that is about to be cached, or null for the cache's own TTL. Zero means the longest TTL,
+     * Returns the TTL of a value that is about to be cached, or null for the cache's own TTL. Zero means no expiry,
      * as in Spring Data Redis. With a negative one, the value expires at once.
      *
      * @param value may be null
