@@ -1560,6 +1560,7 @@ paths:
                     sinceCheck: { type: boolean, description: Takes `since` from the check in `Klatch-Cache-Check`. }
                     wait: { type: boolean, description: "If all keys are pending, wait for up to a second." }
                     version: { const: 2, description: The client understands `integer` and `private`. }
+                    maxBytes: { type: integer, description: A larger value is `omitted`. }
       responses:
         "200":
           description: An item for each key, in order. There are none if the response cannot carry the requested check.
@@ -1575,12 +1576,13 @@ paths:
                       type: object
                       required: [status]
                       properties:
-                        status: { type: string, enum: [hit, load, pending], description: Only a hit has a value. }
+                        status: { type: string, enum: [hit, load, pending, omitted], description: Only a hit has a value. }
                         private: { type: boolean, description: "The client must not keep the value, nor keep or fill what it loads." }
                         value: { type: string, contentEncoding: base64 }
                         integer: { type: integer, description: In place of `value`. }
                         tags: { type: array, items: { $ref: "#/components/schemas/CacheScope" } }
-                        epoch: { type: integer, default: 0, description: At which the value is valid. }
+                        epoch: { type: integer, description: "The leader's. Absent if it does not know the client's position." }
+                        size: { type: integer, description: The bytes of an omitted value. }
                         ttlMs: { type: integer, description: What is left of the TTL. }
             application/vnd.klatch.values: { schema: { $ref: "#/components/schemas/WithValues" } }
         "400": { $ref: "#/components/responses/Problem" }
@@ -1646,6 +1648,11 @@ paths:
                     afterMiss:
                       type: boolean
                       description: Only for `put`, which then takes only deletes and invalidations for changes.
+                    read:
+                      type: array
+                      maxItems: 1024
+                      items: { $ref: "#/components/schemas/CacheScope" }
+                      description: Unless one of these has been purged after `since`, an item's `missed` takes its place.
                     id:
                       type: string
                       maxLength: 64
@@ -1697,6 +1704,12 @@ paths:
                   maxItems: 1024
                   items: { $ref: "#/components/schemas/CacheScope" }
                   description: The caches that the scopes belong to. It has no effect.
+                repeats:
+                  type: string
+                  enum: [set, delete]
+                  description: The call stands in for such a write that has failed, and spares other written values.
+                source: { type: string, description: "With `epoch`, the client's position from before that delete." }
+                epoch: { type: integer }
       responses:
         "204": { description: Every later check includes the invalidation. }
         "400": { $ref: "#/components/responses/Problem" }
@@ -1723,6 +1736,42 @@ paths:
                 all: { type: boolean }
       responses:
         "200": { $ref: "#/components/responses/Receipt" }
+        "404": { $ref: "#/components/responses/Problem" }
+        "400": { $ref: "#/components/responses/Problem" }
+        "503": { $ref: "#/components/responses/Problem" }
+  /v1/application-caches/inspect:
+    post:
+      operationId: inspectApplicationCacheKey
+      security: [{ token: [admin] }]
+      summary: Look at one key of an application cache
+      description: Only on the admin listener. If no live node has seen the cache, the response is 404.
+      requestBody:
+        required: true
+        content:
+          application/json: { schema: { $ref: "#/components/schemas/CacheKey" } }
+      responses:
+        "200":
+          description: The value that the leader has.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/CachedValue" } }
+        "404": { $ref: "#/components/responses/Problem" }
+        "400": { $ref: "#/components/responses/Problem" }
+        "503": { $ref: "#/components/responses/Problem" }
+  /v1/application-caches/delete:
+    post:
+      operationId: deleteApplicationCacheKey
+      security: [{ token: [admin] }]
+      summary: Delete one key of an application cache
+      description: Only on the admin listener. If no live node has seen the cache, the response is 404.
+      requestBody:
+        required: true
+        content:
+          application/json: { schema: { $ref: "#/components/schemas/CacheKey" } }
+      responses:
+        "200":
+          description: The value that the leader has had.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/CachedValue" } }
         "404": { $ref: "#/components/responses/Problem" }
         "400": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
@@ -2021,6 +2070,22 @@ components:
       content: { application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } } }
   schemas:
     CacheName: { type: string, minLength: 1, maxLength: 128, description: "At most 128 bytes, without control characters." }
+    CacheKey:
+      type: object
+      required: [application, cache, key]
+      properties:
+        application: { $ref: "#/components/schemas/CacheName" }
+        cache: { $ref: "#/components/schemas/CacheName" }
+        key: { type: string, description: As the application's code has it. A Python tuple is a JSON array. }
+        prefix: { type: string, description: "Django's `KEY_PREFIX`, or Keyv's namespace." }
+        version: { type: integer, default: 1, description: Django's. }
+    CachedValue:
+      type: object
+      required: [cached]
+      properties:
+        cached: { type: boolean }
+        bytes: { type: integer }
+        ttlMs: { type: integer, description: What is left of the TTL. Absent if the value does not expire. }
     CacheScope:
       type: string
       pattern: "^[A-Za-z0-9_-]{22}$"
@@ -2040,7 +2105,7 @@ components:
       allOf:
         - { $ref: "#/components/schemas/CacheHeader" }
         - type: object
-          description: At most 1,344 KiB of JSON, and 960 KiB of values and tags.
+          description: At most 960 KiB of values and tags, unless it has only one item and is no message on a WebSocket.
           required: [items]
           properties:
             items:
@@ -2055,8 +2120,9 @@ components:
                   value:
                     type: string
                     contentEncoding: base64
-                    description: 1 byte to 901 KiB. Absent if the load has failed, or if its value stays in the process.
-                  integer: { type: integer, format: int64, description: "In place of `value`. For `incr`, what to add." }
+                    description: 1 byte to 8,193 KiB. Absent if the load has failed, or if its value stays in the process.
+                  integer: { type: integer, format: int64, description: "In place of `value`. For `incr`, what to add. For `touch` and `delete`, the value that the key must have." }
+                  missed: { type: integer, description: The `epoch` of the miss that a `put` follows. }
                   digest:
                     type: string
                     contentEncoding: base64
@@ -2065,7 +2131,7 @@ components:
                   ttlMs:
                     type: integer
                     minimum: 0
-                    description: Must be positive with a value, an integer or a digest, except in `add` and `incr`. Cut to 28 days.
+                    description: Must be positive with a value, an integer or a digest, except in `add` and `incr`. Cut to 100 years.
     MessageHead:
       type: object
       required: [id]

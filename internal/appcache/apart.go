@@ -108,7 +108,7 @@ func (s *Service) writeApart(ctx context.Context, c writeCall) (PutReply, error)
 		g, put := v.log.generation(c.Tenant, item.Key), effectOfPut(c.Tenant, req, item, v.log)
 		if s.replica.log == v.log && g.Epoch == receipt.Epoch && g.Invalidated <= req.Epoch && put.next != nil {
 			items[i].Status = Stored
-			s.replica.values.put(c.Tenant, req.Name, []value{*put.next}, time.Now())
+			s.replica.apply(change{Tenant: c.Tenant, Name: &req.Name, Values: []value{*put.next}}, time.Now())
 		}
 	}
 	return PutReply{receipt.Epoch, items}, nil

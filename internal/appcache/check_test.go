@@ -38,7 +38,7 @@ func invalidations(cache Name, first, count int) (calls []InvalidateRequest) {
 		scopes = append(scopes, cache.scope(fmt.Sprint("k", first+i)))
 	}
 	for chunk := range slices.Chunk(scopes, purge.MaxScopes) {
-		calls = append(calls, InvalidateRequest{chunk, []string{cache.Scope()}})
+		calls = append(calls, InvalidateRequest{Scopes: chunk, Caches: []string{cache.Scope()}})
 	}
 	return calls
 }

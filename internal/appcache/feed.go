@@ -45,6 +45,7 @@ func (r roster) feedTo(m member) [3]uint64 { return [3]uint64{r.Term, m.Incarnat
 type batchReply struct {
 	Position  uint64 `msgpack:"p"` // of the member's log
 	IsLeaving bool   `msgpack:"l"` // it has given up its lease
+	Lacks     bool   `msgpack:"x"` // it has had no room for a small written value that the leader has
 }
 
 // batch is some changes for one follower.
@@ -74,10 +75,10 @@ type follower struct {
 	nextPage   func() ([]change, bool) // nil unless a copy is in progress
 	stopCopy   func()
 
-	version   uint64 // of the roster that it has acknowledged
-	isLeaving bool
-	silent    int       // ticks since its last acknowledgement
-	consented time.Time // when the last acknowledged call was sent
+	version          uint64 // of the roster that it has acknowledged
+	isLeaving, lacks bool
+	silent           int       // ticks since its last acknowledgement
+	consented        time.Time // when the last acknowledged call was sent
 }
 
 func newFollower(ctx context.Context, l *leader, m member, holds bool) *follower {
@@ -203,7 +204,7 @@ func (s *Service) deliver(f *follower, b *batch, number uint64) bool {
 			f.last = nil
 		}
 		f.holds = f.holds || b.endsCopy
-		f.version, f.isLeaving = r.Version, reply.IsLeaving
+		f.version, f.isLeaving, f.lacks = r.Version, reply.IsLeaving, reply.Lacks
 		f.silent, f.consented = 0, sent
 		close(b.acked)
 		return true
@@ -263,5 +264,5 @@ func (s *Service) serveBatch(_ context.Context, c batchCall) (batchReply, error)
 		in.next++
 		in.arrived = now
 	}
-	return batchReply{Position: s.replica.log.latest, IsLeaving: s.phase >= leaving}, nil
+	return batchReply{s.replica.log.latest, s.phase >= leaving, now.Before(s.replica.values.lacksUntil)}, nil
 }

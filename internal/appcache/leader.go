@@ -55,11 +55,11 @@ func (l *leader) follower(m member) *follower {
 
 // commit applies a change, and queues it for the members that need it.
 func (l *leader) commit(c change, now time.Time) {
-	l.apply(c, now)
+	c.Evicted = append(c.Evicted, l.apply(c, now)...)
 	c.Values = slices.DeleteFunc(c.Values, func(v value) bool { return !v.isReplicated() })
 	for _, f := range l.followers {
 		// A load need not reach the backup, so its client does not wait, and it must not let a queue grow.
-		isWanted := c.Epoch != 0 || c.Results != nil || (len(c.Values) > 0 && len(f.queue) < maxBacklog)
+		isWanted := c.Epoch != 0 || c.Results != nil || c.Evicted != nil || (len(c.Values) > 0 && len(f.queue) < maxBacklog)
 		if f.getsValues && isWanted {
 			f.push(c)
 		} else if c.Epoch != 0 {
@@ -94,6 +94,11 @@ func (l *leader) tick(now time.Time) (consented time.Time) {
 
 // afterFreeze stops serving, and returns a step once all members have all changes. The caller calls publish.
 func (l *leader) afterFreeze(next step) step {
+	if !l.isFrozen {
+		for _, f := range l.followers {
+			f.push() // an heir that has just died must not get the only copy
+		}
+	}
 	l.isFrozen = true
 	if len(l.outstanding()) > 0 {
 		return nil

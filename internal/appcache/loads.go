@@ -10,7 +10,7 @@ const (
 	loadBytes = 400
 )
 
-type loadKey struct{ tenant, key string }
+type loadKey struct{ Tenant, Key string }
 
 // load is one client's lease to load a key, for which the others wait. It can be evicted, or lost with its leader. That
 // only costs a second load: a fill is judged by its epoch.
@@ -35,7 +35,7 @@ type loads struct {
 // another term, so that a waiter can learn the term's length.
 func (all *loads) find(key loadKey, now time.Time) *load {
 	l := all.byKey[key]
-	if l != nil && (!now.Before(l.overdue.Add(l.term)) || !all.log.survives(key.tenant, &l.since, l.cache, key.key)) {
+	if l != nil && (!now.Before(l.overdue.Add(l.term)) || !all.log.survives(key.Tenant, &l.since, l.cache, key.Key)) {
 		all.end(key)
 		return nil
 	}
@@ -57,7 +57,7 @@ func (all *loads) grant(key loadKey, cache string, since *uint64, now time.Time)
 	switch {
 	case held != nil && now.Before(held.overdue):
 		return held
-	case !all.log.survives(key.tenant, since, cache, key.key):
+	case !all.log.survives(key.Tenant, since, cache, key.Key):
 		return nil
 	case held != nil:
 		term = min(2*held.term, maxTerm)

@@ -2,6 +2,7 @@ package appcache
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -144,6 +145,9 @@ func (s *Service) planMoves(r roster) step {
 	}
 	switch {
 	case next.Term != r.Term:
+		if s.stopErr = nil; l.follower(next.Members[0]).lacks {
+			s.stopErr = errors.New("the next leader has had no room for all: give it as much memory as this node")
+		}
 		return l.afterFreeze(s.proposing(next))
 	case len(going) > 0 || next.Holders != r.Holders || l.isFrozen:
 		return s.proposing(next)

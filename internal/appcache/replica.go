@@ -20,7 +20,10 @@ type change struct {
 	// Only the backup gets these.
 	Name    *Name     `msgpack:"c,omitempty"` // of the cache that has the values
 	Values  []value   `msgpack:"v,omitempty"`
+	IsCopy  bool      `msgpack:"o,omitempty"` // each value is older than all that the backup has
 	Results []*result `msgpack:"r,omitempty"`
+	// Evicted has the written values that the leader has evicted. The backup gets no reads, so it would choose others.
+	Evicted []loadKey `msgpack:"x,omitempty"`
 }
 
 // beginning has what a log needs for a term.
@@ -28,7 +31,7 @@ type beginning struct{ Term, Floor uint64 }
 
 // encodedSize returns the approximate bytes of c in a batch.
 func (c *change) encodedSize() int {
-	size := 100 + len(c.Purged)*generationBytes
+	size := 100 + (len(c.Purged)+len(c.Evicted))*generationBytes
 	for i := range c.Values {
 		size += c.Values[i].encodedSize()
 	}
@@ -51,23 +54,31 @@ type replica struct {
 // dropValues replaces the values and results with none.
 func (r *replica) dropValues(names *names, maxBytes int) {
 	names.zeroEntries()
-	r.values = newTable(names, maxBytes-maxBytes/resultsPart-maxBytes/waitersPart-maxBytes/loadsPart)
+	room := maxBytes - maxBytes/resultsPart - maxBytes/waitersPart - maxBytes/loadsPart
+	r.values = &table{names: names, maxBytes: room, spare: room, spaces: map[string]*space{}}
 	r.results = newResults(maxBytes / resultsPart)
 	r.followed = map[string]time.Time{}
 }
 
-func (r *replica) apply(c change, now time.Time) {
+// apply returns the written values that this node has evicted on its own.
+func (r *replica) apply(c change, now time.Time) (evicted []loadKey) {
 	r.log.add(c)
 	r.isComplete = r.isComplete || c.Begins != nil
 	for _, g := range c.Purged {
 		r.values.purge(c.Tenant, g.Scope)
 	}
 	if len(c.Values) > 0 && c.Name != nil {
-		r.values.put(c.Tenant, *c.Name, c.Values, now)
+		r.values.put(c, now)
+	}
+	for _, key := range c.Evicted {
+		if e := r.values.find(key.Tenant, key.Key, now); e != nil {
+			r.values.remove(e)
+		}
 	}
 	for _, one := range c.Results {
 		r.results.add(one, now)
 	}
+	return r.values.evict(now)
 }
 
 // maxPageBytes limits a page of a copy, so that the writes that share its batch do not wait for long.
@@ -76,7 +87,7 @@ const maxPageBytes = 128 << 10
 // copyPages yields what a new backup needs. The caller may change r between two pages. Each page has the values as they
 // are then, so it can be sent in order with those changes.
 func (r *replica) copyPages(yield func([]change) bool) {
-	for results := range slices.Chunk(slices.Clone(r.results.order), maxPageBytes/resultBytes) {
+	for results := range slices.Chunk(slices.Concat(r.results.orders[:]...), maxPageBytes/resultBytes) {
 		if !yield([]change{{Results: results}}) {
 			return
 		}
@@ -84,17 +95,19 @@ func (r *replica) copyPages(yield func([]change) bool) {
 	r.valuePages((*value).isReplicated, time.Now)(yield)
 }
 
-// valuePages yields the selected values, as copyPages does. The TTLs of a page count from what clock returns.
+// valuePages yields the selected values, as copyPages does, and those first that a table evicts last. The TTLs of a page
+// count from what clock returns.
 func (r *replica) valuePages(isSelected func(*value) bool, clock func() time.Time) iter.Seq[[]change] {
 	return func(yield func([]change) bool) {
 		var page []change
 		size, now, indexes := 0, clock(), map[*group]int{}
-		for e := range r.values.all {
+		t := r.values
+		for _, e := range slices.Concat(t.newestFirst(smallClass), t.newestFirst(largeClass), t.newestFirst(loadClass)) {
 			size += scopeLength // so that a page without any value does not take longer
-			if cache := e.groups[0]; e.isValid(now) && isSelected(&e.value) {
+			if cache := e.groups[0]; e.newer != nil && e.isValid(now) && isSelected(&e.value) {
 				if _, found := indexes[cache]; !found {
 					indexes[cache] = len(page)
-					page = append(page, change{Tenant: cache.space.tenant, Name: &cache.name})
+					page = append(page, change{Tenant: cache.space.tenant, Name: &cache.name, IsCopy: true})
 				}
 				c := &page[indexes[cache]]
 				c.Values = append(c.Values, *e.current(now))

@@ -36,9 +36,11 @@ func (r *result) items() []PutResult {
 
 // results has the outcomes of the latest writes, so that a repeated one runs once. It is not safe for concurrent use.
 type results struct {
-	maxBytes, bytes int
-	byID            map[uint64]*result
-	order           []*result // the oldest first
+	maxBytes int
+	byID     map[uint64]*result
+	// The oldest come first. Those of Incr have their own order, so that a flood of others does not displace them.
+	orders [2][]*result
+	sizes  [2]int
 	// minEpochs is above the epoch of each forgotten write, by tenant. A paused node may still hold an attempt of one.
 	minEpochs map[string]uint64
 }
@@ -53,19 +55,22 @@ func (all *results) add(r *result, now time.Time) {
 	}
 	r.until = now.Add(resultLifetime)
 	all.byID[r.ID] = r
-	all.order = append(all.order, r)
-	all.bytes += r.size()
+	kind := min(len(r.Sums), 1)
+	all.orders[kind] = append(all.orders[kind], r)
+	all.sizes[kind] += r.size()
 	all.forgetOld(now)
 }
 
 // forgetOld drops the results that have expired or do not fit.
 func (all *results) forgetOld(now time.Time) {
-	for len(all.order) > 0 && (all.bytes > all.maxBytes || !now.Before(all.order[0].until)) {
-		oldest := all.order[0]
-		all.order[0] = nil
-		all.order = all.order[1:]
-		delete(all.byID, oldest.ID)
-		all.bytes -= oldest.size()
-		all.minEpochs[oldest.Tenant] = max(all.minEpochs[oldest.Tenant], oldest.Sent+1)
+	for kind, order := range all.orders {
+		for len(order) > 0 && (all.sizes[kind] > all.maxBytes/2 || !now.Before(order[0].until)) {
+			oldest := order[0]
+			order[0], order = nil, order[1:]
+			delete(all.byID, oldest.ID)
+			all.sizes[kind] -= oldest.size()
+			all.minEpochs[oldest.Tenant] = max(all.minEpochs[oldest.Tenant], oldest.Sent+1)
+		}
+		all.orders[kind] = order
 	}
 }

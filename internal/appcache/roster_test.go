@@ -216,7 +216,7 @@ func (n *testNode) wantUnavailable(when string) {
 	t, header := n.c.t, Header{Name: products}
 	t.Helper()
 	_, checkErr := n.Check(t.Context(), tenant, CheckRequest{Application: "shop"})
-	_, getErr := n.Get(t.Context(), tenant, GetRequest{header, []string{teaTag}, false, 2})
+	_, getErr := n.Get(t.Context(), tenant, GetRequest{header, []string{teaTag}, false, 2, nil})
 	_, putErr := n.Put(t.Context(), tenant, putOf(header, Set, itemOf(keyScope(0), "value")))
 	for _, err := range []error{checkErr, getErr, putErr} {
 		if !errors.Is(err, ErrUnavailable) {

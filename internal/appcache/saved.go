@@ -98,29 +98,26 @@ func (s *Service) writeSnapshot(ctx context.Context, saved snapshot) (at savedAt
 	}
 	err = encoder.Encode(saved)
 	s.mu.Lock()
-	for _, wanted := range []class{smallClass, largeClass, loadClass} {
-		fits := func(v *value) bool {
-			if v.class() != wanted || !v.isReplicated() {
-				return false
-			}
+	fits := func(v *value) bool {
+		if v.isReplicated() {
 			room -= v.encodedSize()
-			if room < 0 && wanted != loadClass {
-				omitted++
-			}
-			return room >= 0
 		}
-		for page := range s.replica.valuePages(fits, func() time.Time { return saved.At }) {
-			s.progressed = time.Now()
-			s.mu.Unlock()
-			if len(page) > 0 && err == nil {
-				err = encoder.Encode(page)
-			}
-			flush(partBytes)
-			if time.Since(saved.At) > saveTime {
-				room = -1
-			}
-			s.mu.Lock()
+		if room < 0 && !v.Filled {
+			omitted++
 		}
+		return room >= 0 && v.isReplicated()
+	}
+	for page := range s.replica.valuePages(fits, func() time.Time { return saved.At }) {
+		s.progressed = time.Now()
+		s.mu.Unlock()
+		if len(page) > 0 && err == nil {
+			err = encoder.Encode(page)
+		}
+		flush(partBytes)
+		if time.Since(saved.At) > saveTime {
+			room = -1
+		}
+		s.mu.Lock()
 	}
 	s.mu.Unlock()
 	flush(1)

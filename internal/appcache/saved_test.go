@@ -3,6 +3,7 @@ package appcache
 import (
 	"errors"
 	"fmt"
+	"math"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -161,6 +162,31 @@ func TestLastNodeReportsAFullStore(t *testing.T) {
 		}
 		if _, err := c.store.Get(t.Context(), partKey(0)); !errors.Is(err, store.ErrNotFound) {
 			t.Errorf("the first part: %v, want it to be deleted", err)
+		}
+	})
+}
+
+func TestLeaderSavesTheValuesIfItsHeirHasJustDied(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2, 64<<20)
+		c.begin(0).write(Add, keyScope("lock"), "mine", "stored")
+		c.nodes[1].stop()
+		c.nodes[0].leave()
+		c.join()
+		c.settle()
+		c.running()[0].begin().want(keyScope("lock"), "mine")
+	})
+}
+
+func TestValueWithoutExpiryOutlivesALongStop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, item := newCluster(t, 1, 64<<20), itemOf(keyScope("revoked"), "yes")
+		item.TTL = math.MaxInt64
+		r := c.begin(0)
+		r.send(putOf(r.Header, Set, item))
+		r = c.restart(func() { time.Sleep(60 * 24 * time.Hour) }).begin()
+		if left := r.item(item.Key, false).TTL; left < Forever.Milliseconds()/2 {
+			t.Errorf("the TTL is %d ms after 60 days, want most of Forever", left)
 		}
 	})
 }

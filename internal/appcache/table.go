@@ -17,16 +17,16 @@ var classNames = [classes]string{"load", "large", "small"}
 // reservedPart is the part of a table, as a divisor, that loads and large values keep however much the sessions need.
 const reservedPart = 4
 
-// table holds the values of the leader or its backup. Within a class, it evicts the least recently used. It admits
-// every new entry: a cache that admits by frequency would drop a fresh one-time code or lock. It is not safe for
-// concurrent use.
+// table holds the values of the leader or its backup. Within a class, it evicts the least recently used of the tenant
+// that has the most. It admits every new entry: a cache that admits by frequency would drop a fresh one-time code or
+// lock. It is not safe for concurrent use.
 type table struct {
 	names           *names
 	maxBytes, spare int // see Service.ShareMemory
 	spaces          map[string]*space
-	// Each class has a ring of its entries, which goes from a placeholder to the oldest, and on to the newest.
-	rings [classes]entry
-	sizes [classes]int
+	sizes           [classes]int
+	largest         [classes]*space // an estimate
+	lacksUntil      time.Time       // when the last of the evicted small written values would have expired
 }
 
 // space has the entries of one tenant.
@@ -34,6 +34,9 @@ type space struct {
 	tenant  string
 	entries map[string]*entry
 	groups  map[string]*group
+	// Each class has a ring of its entries, which goes from a placeholder to the oldest, and on to the newest.
+	rings [classes]entry
+	sizes [classes]int
 }
 
 // group stands for the entries that have got one cache or one tag since its last purge. A purge thus invalidates them
@@ -45,14 +48,6 @@ type group struct {
 	isPurged bool
 	figures  *figures // only of a cache
 	name     Name     // only of a cache
-}
-
-func newTable(names *names, maxBytes int) *table {
-	t := &table{names: names, maxBytes: maxBytes, spare: maxBytes, spaces: map[string]*space{}}
-	for c := range classes {
-		t.rings[c].newer, t.rings[c].older = &t.rings[c], &t.rings[c]
-	}
-	return t
 }
 
 // find returns the valid entry of a key, or nil. It does not count as a use.
@@ -69,15 +64,19 @@ func (t *table) find(tenant, key string, now time.Time) *entry {
 	return e
 }
 
-// put adds or replaces values of one cache.
-func (t *table) put(tenant string, name Name, values []value, now time.Time) {
+// put adds or replaces the values of a change. The caller then calls evict.
+func (t *table) put(c change, now time.Time) {
+	tenant, name := c.Tenant, *c.Name
 	in := t.spaces[tenant]
 	if in == nil {
 		in = &space{tenant: tenant, entries: map[string]*entry{}, groups: map[string]*group{}}
+		for class := range classes {
+			in.rings[class].newer, in.rings[class].older = &in.rings[class], &in.rings[class]
+		}
 		t.spaces[tenant] = in
 	}
 	cache, figures := name.Scope(), t.names.of(tenant, name)
-	for _, v := range values {
+	for _, v := range c.Values {
 		if old := in.entries[v.Key]; old != nil {
 			t.remove(old)
 		}
@@ -91,9 +90,8 @@ func (t *table) put(tenant string, name Name, values []value, now time.Time) {
 		}
 		in.entries[v.Key] = e
 		e.groups[0].figures.count(1, e.size())
-		t.link(e)
+		t.link(e, c.IsCopy)
 	}
-	t.evict(now)
 }
 
 // enter adds an entry to the group of a scope.
@@ -147,19 +145,32 @@ func (t *table) removeTenant(tenant string) {
 // use makes e the most recently used entry of its class.
 func (t *table) use(e *entry) {
 	t.unlink(e)
-	t.link(e)
+	t.link(e, false)
 }
 
-func (t *table) link(e *entry) {
-	ring := &t.rings[e.class()]
-	e.older, e.newer = ring.older, ring
-	e.older.newer, ring.older = e, e
-	t.sizes[e.class()] += e.size()
+func (t *table) link(e *entry, asOldest bool) {
+	in, c := e.groups[0].space, e.class()
+	e.older, e.newer = in.rings[c].older, &in.rings[c]
+	if asOldest {
+		e.older, e.newer = &in.rings[c], in.rings[c].newer
+	}
+	e.older.newer, e.newer.older = e, e
+	t.sizes[c] += e.size()
+	in.sizes[c] += e.size()
+	t.compare(in, c)
+}
+
+func (t *table) compare(in *space, c class) {
+	if t.largest[c] == nil || in.sizes[c] > t.largest[c].sizes[c] {
+		t.largest[c] = in
+	}
 }
 
 func (t *table) unlink(e *entry) {
 	e.older.newer, e.newer.older = e.newer, e.older
+	e.older, e.newer = nil, nil
 	t.sizes[e.class()] -= e.size()
+	e.groups[0].space.sizes[e.class()] -= e.size()
 }
 
 // bytes returns the approximate memory of all entries.
@@ -173,16 +184,41 @@ func (t *table) reserved() int { return t.sizes[smallClass] + t.maxBytes/reserve
 // limit returns the bytes beyond which t evicts.
 func (t *table) limit() int { return min(t.maxBytes, max(t.spare, t.reserved())) }
 
-func (t *table) evict(now time.Time) {
+// evict makes room, and returns the written values that have had to go.
+func (t *table) evict(now time.Time) (written []loadKey) {
+	const evictionsPerSearch = 256
 	for c := range classes {
 		for t.sizes[c] > 0 && t.bytes() > t.limit() {
-			oldest := t.rings[c].newer
+			if t.largest[c].sizes[c] == 0 || t.names.evictions[c].Load()%evictionsPerSearch == 0 {
+				for _, in := range t.spaces {
+					t.compare(in, c)
+				}
+			}
+			oldest := t.largest[c].rings[c].newer
 			if oldest.isValid(now) {
 				t.names.countEviction(c, now)
+				if c == smallClass && oldest.expires.After(t.lacksUntil) {
+					t.lacksUntil = oldest.expires
+				}
+			}
+			if c != loadClass {
+				written = append(written, loadKey{t.largest[c].tenant, oldest.Key})
 			}
 			t.remove(oldest)
 		}
 	}
+	return written
+}
+
+// newestFirst returns the entries of a class, in that order within each tenant. One that is removed later loses its
+// links.
+func (t *table) newestFirst(c class) (all []*entry) {
+	for _, in := range t.spaces {
+		for e := in.rings[c].older; e != &in.rings[c]; e = e.older {
+			all = append(all, e)
+		}
+	}
+	return all
 }
 
 // all yields the entries, valid or not, in no particular order. As with a map, the caller may change t between two of

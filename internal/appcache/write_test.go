@@ -279,7 +279,7 @@ func TestLargestValuesAreSharedOneForEachReply(t *testing.T) {
 		c.begin(0).write(Set, small, "small", "stored")
 		r := c.begin(1)
 		r.want(key, large)
-		items, err := r.node.Get(t.Context(), tenant, GetRequest{r.Header, []string{small, key}, false, 2})
+		items, err := r.node.Get(t.Context(), tenant, GetRequest{r.Header, []string{small, key}, false, 2, nil})
 		if err != nil || items[0].Status != Hit || items[1].Status != Pending {
 			t.Errorf("Get = %s, %s, %v, want hit and pending", items[0].Status, items[1].Status, err)
 		}
@@ -310,5 +310,95 @@ func TestMalformedWritesChangeNothing(t *testing.T) {
 			}
 		}
 		c.wantEpoch(r.Epoch)
+	})
+}
+
+func TestFloodOfDeletesDoesNotRepeatAnIncrement(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, key := newCluster(t, 1, 1<<20), keyScope("count")
+		r := c.begin(0)
+		r.write(Set, key, "0", "stored")
+		incr := putOf(r.Header, Incr, itemOf(key, "1"))
+		r.send(incr)
+		for i := range 1000 {
+			c.begin(0).write(Delete, keyScope(i), "", "missing")
+		}
+		if got := r.send(incr); got != "1" {
+			t.Errorf("the repeated increment = %s, want 1", got)
+		}
+	})
+}
+
+func TestOnlyTheHolderDeletesOrTouchesALock(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *testCluster, key string) {
+		r := c.begin(2)
+		r.write(Delete, key, "7", "missing")
+		for _, other := range []string{"8", "text"} {
+			r.write(Set, key, other, "stored")
+			r.write(Touch, key, "7", "exists")
+			r.write(Delete, key, "7", "exists")
+		}
+		r.write(Set, key, "7", "stored")
+		r.write(Touch, key, "7", "stored")
+		r.write(Delete, key, "7", "deleted")
+	})
+}
+
+func TestSetCountsFromItsMissUnlessAReadValueIsPurged(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *testCluster, key string) {
+		read := keyScope("read")
+		for _, test := range []struct {
+			before, after []string // the miss
+			want          string
+		}{
+			{[]string{key, teaTag}, nil, "stored"},
+			{[]string{key, read}, nil, "dropped"},
+			{[]string{read}, nil, "stored"},
+			{[]string{key}, []string{teaTag}, "dropped"},
+		} {
+			r := c.begin(2)
+			c.invalidate(0, append(test.before, keyScope("other"))...)
+			item := itemOf(key, "new", teaTag)
+			item.Missed = new(r.item(keyScope("absent"), false).Epoch)
+			c.invalidate(0, append(test.after, keyScope("other"))...)
+			req := putOf(r.Header, afterMiss, item)
+			req.Read = []string{read}
+			if got := r.send(req); got != test.want {
+				t.Errorf("%+v: the set is %s", test, got)
+			}
+		}
+	})
+}
+
+func TestInvalidationForAFailedWriteSparesLocksAndCounters(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *testCluster, key string) {
+		for _, test := range []struct {
+			repeats, op Op // the op has stored the value; without one, it is a fill
+			isLater     bool
+			want        string
+		}{
+			{Set, "", false, "load"}, {Set, Set, false, "value"}, {Set, afterMiss, false, "value"},
+			{Delete, "", true, "load"}, {Delete, Add, false, "load"}, {Delete, Add, true, "value"},
+			{Delete, afterMiss, true, "load"}, {"", Add, true, "load"},
+		} {
+			c.invalidate(0, key)
+			r := c.begin(1)
+			if test.op == "" {
+				r.fill(key, "value")
+			} else {
+				r.write(test.op, key, "value", "stored")
+			}
+			if !test.isLater {
+				r.check()
+			}
+			req := InvalidateRequest{Scopes: []string{key}, Repeats: test.repeats, Position: r.Position}
+			if _, err := r.node.Invalidate(t.Context(), tenant, req); err != nil {
+				t.Fatal(err)
+			}
+			r.Since = nil
+			if got := r.get(key, false); got != test.want {
+				t.Errorf("%+v: get = %s", test, got)
+			}
+		}
 	})
 }

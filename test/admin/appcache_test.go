@@ -16,8 +16,8 @@ const cacheAPI = "POST /v1/application-caches/"
 
 var products = appcache.Name{Application: "shop", Cache: "products"}
 
-// teaKey stands for the scope of a key, which only clients compute.
-var teaKey = strings.Repeat("k", 22)
+// teaKey is the scope of Django's key "tea" with the KEY_PREFIX "site".
+var teaKey = products.KeyScope("site:1:tea")
 
 // cacheHeader makes a check, and returns the fields that a get shares with a fill.
 func (o *operator) cacheHeader() string {
@@ -80,6 +80,30 @@ func TestOperatorSeesAndPurgesApplicationCaches(t *testing.T) {
 	}
 	s.wantTea(appcache.Load)
 	s.send("POST /cache/application?application=shop&name=products&tenant=default", 403, "text/html")
+}
+
+func TestOperatorLooksAtOneKeyAndDeletesIt(t *testing.T) {
+	testkit.Integration(t)
+	s := &shop{operator: newOperator(t)}
+	s.fillTea()
+	const name = `"application":"shop","cache":"products"`
+	var value, other admin.CachedValue
+	s.api(cacheAPI+`inspect {`+name+`,"key":"tea","prefix":"site"}`, 200, &value)
+	s.api(cacheAPI+`delete {`+name+`,"key":"tea"}`, 200, &other)
+	if value.Bytes != 1 || value.TimeLeft() < 9*time.Minute || value.TimeLeft() > 10*time.Minute || other.Cached {
+		t.Errorf("the key has %+v, and without its prefix %+v, want one byte for ten minutes, and nothing", value, other)
+	}
+	s.api(cacheAPI+`inspect {"application":"shop","cache":"typo","key":"tea"}`, 404, nil)
+	s.wantTea(appcache.Hit)
+
+	const find = "POST /cache/key/find cache=application%3Dshop%26name%3Dproducts&key=tea&prefix=site"
+	link := regexp.MustCompile(`href="(/cache/key/delete[^"]*)"`).FindStringSubmatch(s.page(find, "is cached", "1 B"))[1]
+	if strings.Contains(link, "=tea") {
+		t.Errorf("the link %s has the key, which may be a secret", link)
+	}
+	s.page("POST "+link, "The key was deleted")
+	s.page(find, "is not cached")
+	s.wantTea(appcache.Load)
 }
 
 func TestOperatorSeesLeaderAndBackup(t *testing.T) {

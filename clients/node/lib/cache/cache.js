@@ -254,7 +254,7 @@ class Cache {
       const item = await this.#owners.insist(this.#name, scopes[1]);
       if (this.#isCertain(item, scopes)) return item;
     }
-    throw new KlatchError(503, "unavailable", "the cache's nodes keep changing");
+    throw new KlatchError(503, "unavailable", "the cache's nodes keep changing, or are older than this client");
   }
 
   /** Returns the entry of a key, if a request with this check may use it. */

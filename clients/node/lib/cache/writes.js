@@ -62,7 +62,7 @@ class Writes {
     const add = async () => {
       if (fills) await fills;
       const [status] = await this.#batches.add(header, [write]);
-      if (status === "stale") throw new KlatchError(503, "unavailable", "the owner of a cache's key keeps changing");
+      if (status === "stale") throw new KlatchError(503, "unavailable", "others keep invalidating the key of a write");
       return status;
     };
     const status = this.#latest.get(key)?.then(add) ?? add();

@@ -235,7 +235,7 @@ class Owners:
             items = {key: item for key, item in items.items() if results[key]["status"] == "stale"}
             if not items:
                 return Written(results, carried)
-        raise Refused("unavailable", "other nodes keep invalidating the key, so its owner has refused the write", 503)
+        raise Refused("unavailable", "others keep invalidating the key, so the write has been refused", 503)
 
 
 def item_of(key: str, signed: Data, tags: Sequence[str], ttl: float) -> Fields:

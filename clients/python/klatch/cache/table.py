@@ -101,7 +101,7 @@ class Table:
             if not unsure:
                 return
             if rounds == MAX_ROUNDS:
-                raise KlatchError("unavailable", "the cache's nodes keep changing", 503)
+                raise KlatchError("unavailable", "the cache's nodes keep changing, or are older than this client", 503)
             application.invalidations.retry_now()
             if rounds:  # a node has responded, but does not know this process's position
                 application.checks.catch_up()

@@ -104,7 +104,7 @@ public final class SharedCache {
             return completedFuture(found);
         }
         if (round == MAX_ROUNDS) {
-            return CompletableFuture.failedFuture(new KlatchException(503, "The cache's nodes keep changing", null));
+            return CompletableFuture.failedFuture(new KlatchException(503, "The cache's nodes keep changing, or are older than this client", null));
         }
         TraceContext trace = caches.tracing.current();
         return caches.invalidations

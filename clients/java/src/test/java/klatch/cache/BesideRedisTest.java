@@ -18,6 +18,7 @@ import java.net.http.HttpRequest;
 import java.net.http.HttpRequest.BodyPublishers;
 import java.net.http.HttpResponse.BodyHandlers;
 import java.time.Duration;
+import java.util.Arrays;
 import java.util.Collections;
 import java.util.EnumMap;
 import java.util.LinkedHashMap;
@@ -201,6 +202,49 @@ class BesideRedisTest extends RedisFixture {
     }
 
     /** Runs steps in a transaction, or after a savepoint, and rolls them back. */
+    @ParameterizedTest
+    @EnumSource(Store.class)
+    void loginThatThrowsInItsTransactionStillCountsItsFailures(Store store) {
+        var tried = new AtomicInteger();
+        for (int i = 0; i < 30; i++) {
+            rollBack(prices(store)::inTransaction, () -> {
+                Integer failures = a(store).get(key, Integer.class);
+                if (failures == null || failures < 5) {
+                    tried.incrementAndGet();
+                    a(store).put(key, failures == null ? 1 : failures + 1);
+                }
+            });
+        }
+        assertEquals(5, tried.get());
+    }
+
+    @ParameterizedTest
+    @EnumSource(Store.class)
+    void putAfterAClearSurvivesARollback(Store store) {
+        rollBack(prices(store)::inTransaction, () -> {
+            a(store).clear();
+            a(store).put(key, "put");
+        });
+        assertEquals(List.of("put"), values(store, ""));
+    }
+
+    @ParameterizedTest
+    @EnumSource(Store.class)
+    void codeIsStoredAfterTheLastHolderOfAnotherLibrarysLockHasEvictedIt(Store store) {
+        for (boolean evictsWhatWasRead : List.of(false, true)) {
+            b(store).put(key, "old");
+            b(store).put("read" + key, "value");
+            CacheJobs.job(() -> {
+                assertEquals("value", a(store).get("read" + key, String.class));
+                elsewhere(() -> Stream.of(evictsWhatWasRead ? "read" + key : key, key).forEach(b(store)::evict));
+                assertNull(a(store).get(key));
+                a(store).put(key, "new");
+            });
+            // The new value may have been built from the one that was evicted.
+            assertEquals(evictsWhatWasRead && store == Store.KLATCH ? null : "new", b(store).get(key, String.class));
+        }
+    }
+
     private static void rollBack(Consumer<Runnable> transaction, Runnable steps) {
         assertThrows(
                 CancellationException.class,
@@ -247,8 +291,10 @@ class BesideRedisTest extends RedisFixture {
             boolean isKept = store == Store.REDIS
                     || "After".equals(when)
                     || (hasEarlierSteps && when.matches("Before|Released"));
+            String written = isKept || when.matches("Undone|Nested") ? when : null;
+            String annotated = isKept ? when : null;
             assertEquals(
-                    Collections.nCopies(4, isKept ? when : null),
+                    Arrays.asList(written, written, annotated, annotated),
                     values(store, "put" + when, "lock" + when, "annotated" + when, "loaded" + when));
         }
     }
@@ -309,7 +355,7 @@ class BesideRedisTest extends RedisFixture {
     }
 
     @ParameterizedTest
-    @CsvSource({"REDIS,140000", "KLATCH,140000", "KLATCH,921500"})
+    @CsvSource({"REDIS,1200000", "KLATCH,140000", "KLATCH,1200000", "KLATCH,8388608"})
     void jobSharesALargeValue(Store store, int bytes) {
         a(store).put(key, new byte[bytes]);
         assertArrayEquals(new byte[bytes], b(store).get(key, byte[].class));

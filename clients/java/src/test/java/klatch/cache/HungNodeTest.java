@@ -90,10 +90,10 @@ class HungNodeTest extends SharedCacheFixture {
         nodes.getFirst().signal("STOP");
 
         Request first = hangsBeforeMiss ? a.miss(new Request(), "k") : early;
-        assertQuick(() -> a.cache.set(first, "k", a.encode("new")).join());
+        assertQuick(() -> a.cache.setQuietly(first, "k", a.encode("new")).join());
         a.miss(new Request(), "noticed");
         assertQuick(() -> KEYS.forEach(key ->
-                a.cache.set(a.miss(new Request(), key), key, a.encode("new")).join()));
+                a.cache.setQuietly(a.miss(new Request(), key), key, a.encode("new")).join()));
 
         nodes.getFirst().signal("CONT");
         until(() -> !"old".equals(b.peek(new Request(), "k").value()));

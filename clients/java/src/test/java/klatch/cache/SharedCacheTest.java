@@ -288,10 +288,10 @@ class SharedCacheTest extends SharedCacheFixture {
 
         assertThrows(IllegalArgumentException.class, () -> a.set("set", largest + "x"));
         assertFalse(b.peek(new Request(), "set").isHit(), "the old value has stayed");
-        assertFalse(a.cache
-                .set(a.miss(new Request(), "set"), "set", a.encode(largest + "x"))
-                .join());
-        assertTrue(a.lines.toString().contains("cannot store a value of 921601 bytes"), a.lines::toString);
+        Request request = a.miss(new Request(), "set");
+        Value large = a.encode(largest + "x");
+        var error = assertThrows(IllegalArgumentException.class, () -> Blocking.join(a.cache.set(request, "set", large)));
+        assertTrue(error.getMessage().contains("cannot store a value of 8389633 bytes"), error::getMessage);
     }
 
     @Test
@@ -624,7 +624,7 @@ class SharedCacheTest extends SharedCacheFixture {
         };
         Request request = a.miss(new Request(), "k");
         b.getOrPut("k", "old");
-        assertFalse(a.cache.set(request, "k", a.encode("new")).join());
+        assertFalse(a.cache.setQuietly(request, "k", a.encode("new")).join());
         assertEquals(puts, attempts.get());
         a.beforeCall = name -> {};
         until(() -> !b.peek(new Request(), "k").isHit());

@@ -1,6 +1,8 @@
 package klatch.cache;
 
+import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -8,6 +10,9 @@ import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.UUID;
+import java.util.concurrent.CompletableFuture;
+import klatch.client.KlatchException;
+import klatch.spring.cache.CacheJobs;
 import java.util.concurrent.TimeUnit;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
@@ -26,6 +31,7 @@ import org.springframework.transaction.support.TransactionTemplate;
 /** The client's timeout is longer than a test's, so a read that is retried like a write fails its test. */
 class SpringCacheOutageTest extends SpringCacheFixture {
     private static final String PATIENT = "klatch.timeout=600";
+    private static final String IGNORING = "klatch.cache.ignore-errors=true";
 
     static class Reads {
         @Cacheable(cacheNames = "prices", sync = true)
@@ -55,20 +61,29 @@ class SpringCacheOutageTest extends SpringCacheFixture {
     @Import(Reads.class)
     static class Shop {}
 
+    private static Cache cache(ConfigurableApplicationContext server) {
+        return server.getBean(CacheManager.class).getCache("prices");
+    }
+
     private static void readInEachWay(ConfigurableApplicationContext server) {
+        loadInEachWay(server);
+        String key = UUID.randomUUID().toString();
+        assertEquals(key, server.getBean(Reads.class).byHand(cache(server), key));
+    }
+
+    private static void loadInEachWay(ConfigurableApplicationContext server) {
         Reads reads = server.getBean(Reads.class);
         String key = UUID.randomUUID().toString();
         assertEquals("a" + key, reads.once("a" + key));
         assertEquals("b" + key, reads.fromTwo("b" + key));
         assertEquals(key, reads.changingItsArgument(new ArrayList<>(List.of(key, "c" + key))));
-        assertEquals(key, reads.byHand(server.getBean(CacheManager.class).getCache("prices"), key));
     }
 
     @ParameterizedTest
     @ValueSource(strings = {"KILL", "STOP"})
     void readsGoOnWithoutANode(String signal, @TempDir Path directory) throws Exception {
         try (var own = new TestNode(directory);
-                var server = start(Shop.class, NO_WEB, PATIENT, "klatch.nodes=" + own.url)) {
+                var server = start(Shop.class, NO_WEB, PATIENT, IGNORING, "klatch.nodes=" + own.url)) {
             readInEachWay(server);
             own.signal(signal);
             caches(server).calls.maxReadNanos = TimeUnit.SECONDS.toNanos(1);
@@ -80,11 +95,58 @@ class SpringCacheOutageTest extends SpringCacheFixture {
         }
     }
 
+    @Test
+    void byDefaultOnlyLoadsGoOnWithoutANode(@TempDir Path directory) throws Exception {
+        try (var own = new TestNode(directory);
+                var server = start(Shop.class, NO_WEB, "klatch.timeout=2", "klatch.nodes=" + own.url)) {
+            cache(server).put("revoked", true);
+            CacheJobs.job(() -> {
+                assertNull(cache(server).get("guesses"));
+                assertDoesNotThrow(() -> own.signal("KILL"));
+                assertThrows(KlatchException.class, () -> cache(server).put("guesses", 1));
+            });
+            assertThrows(KlatchException.class, () -> cache(server).get("revoked"));
+            loadInEachWay(server);
+        }
+    }
+
+    @Test
+    void handWrittenReadWaitsForANodeThatPauses(@TempDir Path directory) throws Exception {
+        try (var own = new TestNode(directory);
+                var server = start(Shop.class, NO_WEB, PATIENT, "klatch.nodes=" + own.url)) {
+            cache(server).put("revoked", true);
+            caches(server).calls.maxReadNanos = TimeUnit.MILLISECONDS.toNanos(100);
+            own.signal("STOP");
+            var request = CompletableFuture.runAsync(() -> CacheJobs.job(() -> {
+                assertEquals(true, cache(server).get("revoked", Boolean.class));
+                assertNull(cache(server).get("guesses"));
+                cache(server).put("guesses", 1);
+            }));
+            until(() -> !Blocking.join(caches(server).check(new Request())).hasSucceeded());
+            own.signal("CONT");
+            request.get();
+            assertEquals(1, cache(server).get("guesses", Integer.class));
+        }
+    }
+
+    @Test
+    void failedPutErasesNoCount() throws Exception {
+        try (var gate = new Gate(node);
+                var server = start(Shop.class, NO_WEB, "klatch.nodes=" + gate.url, "klatch.discovery=false")) {
+            String key = UUID.randomUUID().toString();
+            cache(server).put(key, 4);
+            gate.fail("put");
+            assertThrows(KlatchException.class, () -> cache(server).put(key, 5));
+            assertEquals(4, cache(server).get(key, Integer.class));
+            assertTrue(gate.count("invalidate") > 0);
+        }
+    }
+
     /** A node whose store is down may still serve checks and gets. */
     @Test
     void readsGoOnWhileWritesFailAndFillsHang() throws Exception {
         try (var gate = new Gate(node);
-                var server = start(Shop.class, NO_WEB, PATIENT, "klatch.nodes=" + gate.url, "klatch.discovery=false")) {
+                var server = start(Shop.class, NO_WEB, PATIENT, IGNORING, "klatch.nodes=" + gate.url, "klatch.discovery=false")) {
             gate.fail("put|invalidate");
             gate.hold("fill");
             caches(server).calls.maxReadNanos = TimeUnit.SECONDS.toNanos(3);

@@ -528,10 +528,11 @@ class SpringCacheTest extends SpringCacheFixture {
     }
 
     @Test
-    void handWrittenPutActsAtOnceAndARollbackRemovesIt() {
+    void handWrittenPutActsAtOnceAndSurvivesARollback() {
         for (boolean commits : List.of(false, true)) {
             transaction().executeWithoutResult(status -> {
                 cache(first).evict(key);
+                cache(first).evict("lock" + key);
                 cache(first).put(key, "put");
                 assertNull(cache(first).putIfAbsent("lock" + key, "mine"));
                 assertEquals("put", cache(first).get(key, String.class));
@@ -540,8 +541,8 @@ class SpringCacheTest extends SpringCacheFixture {
                     status.setRollbackOnly();
                 }
             });
-            assertEquals(commits ? "put" : null, cache(second).get(key, String.class));
-            assertEquals(commits ? "mine" : null, cache(second).get("lock" + key, String.class));
+            assertEquals("put", cache(second).get(key, String.class));
+            assertEquals("mine", cache(second).get("lock" + key, String.class));
         }
     }
 
@@ -844,7 +845,7 @@ class SpringCacheTest extends SpringCacheFixture {
 
     @Test
     void unsupportedCallsSayWhatToDo() {
-        assertMessage("The limit is 921600", () -> cache(first).put(key, new byte[900 << 10]));
+        assertMessage("The limit is 8 MiB", () -> cache(first).put(key, new byte[9 << 20]));
         assertMessage("needs a toString()", () -> cache(first).get(new SimpleKey(1, new Object())));
         assertMessage("needs a toString()", () -> cache(first).get(Optional.of(new Object())));
         assertMessage("needs a toString()", () -> cache(first).get(new Two(1, List.of(new Object()))));

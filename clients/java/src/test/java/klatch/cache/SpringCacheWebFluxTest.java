@@ -50,6 +50,7 @@ import org.springframework.web.bind.annotation.GetMapping;
 import org.springframework.web.bind.annotation.RestController;
 import reactor.core.publisher.Flux;
 import reactor.core.publisher.Mono;
+import reactor.core.scheduler.Scheduler;
 import reactor.core.scheduler.Schedulers;
 
 /** Tests methods that return Mono, Flux and CompletableFuture. The first server runs WebFlux. */
@@ -340,13 +341,15 @@ class SpringCacheWebFluxTest extends SpringCacheFixture {
     }
 
     @Test
-    void putAfterAnotherServersPutWithoutACheckInBetweenOnlyEvicts() {
-        a.put(key, "first").block();
-        a.put(key, "second").block(); // the first put has carried a check
-        assertEquals("second", cached().get());
-        b.put(key, "third").block();
-        a.put(key, "fourth").block();
-        assertNull(cached());
+    void putThatBeginsAfterAnotherServersPutIsStored() {
+        for (Scheduler threads : List.of(Schedulers.parallel(), Schedulers.boundedElastic())) {
+            for (int i = 0; i < 30; i++) {
+                String value = "value" + i;
+                Mono.defer(() -> b.put(key, "other")).subscribeOn(threads).block();
+                Mono.defer(() -> a.put(key, value)).subscribeOn(threads).block();
+                assertEquals(value, cached().get());
+            }
+        }
     }
 
     private static TransactionTemplate jdbcTransaction() {
@@ -450,7 +453,7 @@ class SpringCacheWebFluxTest extends SpringCacheFixture {
     }
 
     @Test
-    void rollbackRemovesAPutFromBeforeTheSubscription() {
+    void rollbackSparesAPutFromBeforeTheSubscription() {
         Mono<String> write = a.evictBefore("other" + key, () -> {
             first.getBean(CacheManager.class).getCache("prices").put(key, "uncommitted");
             return later("");
@@ -458,7 +461,7 @@ class SpringCacheWebFluxTest extends SpringCacheFixture {
         TransactionalOperator.create(new Transactions())
                 .execute(status -> write.doOnNext(value -> status.setRollbackOnly()))
                 .blockLast();
-        assertNull(cached());
+        assertEquals("uncommitted", cached().get());
     }
 
     @Test
@@ -478,6 +481,7 @@ class SpringCacheWebFluxTest extends SpringCacheFixture {
         try {
             // Each method of the kind that Prices has ends on a thread of Schedulers.parallel().
             results = Flux.range(0, 2 * Schedulers.DEFAULT_POOL_SIZE)
+                    .publishOn(Schedulers.parallel())
                     .flatMapIterable(i -> List.<CompletableFuture<?>>of(
                             a.evict(key).toFuture(),
                             a.evictInFuture(key),
