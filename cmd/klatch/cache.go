@@ -13,8 +13,9 @@ import (
 	"klatch/internal/cli"
 )
 
-const cacheKeyHelp = `KEY is the key as the application's code has it. Add --prefix for Django's KEY_PREFIX or Keyv's namespace.
-Write a Python tuple as a JSON array. In Django, the cache's name is "default" unless LOCATION has another.`
+const cacheKeyHelp = `KEY is the key as the application's code has it. Add --prefix for Django's
+KEY_PREFIX or Keyv's namespace. Write a Python tuple as a JSON array.
+In Django, the cache's name is "default" unless LOCATION has another.`
 
 func newCache() *cobra.Command {
 	return cli.Parent(&cobra.Command{
@@ -24,7 +25,7 @@ func newCache() *cobra.Command {
 	}, cacheKeyCommand("inspect", writeCachedValue, &cobra.Command{
 		Use:   "get KEY",
 		Short: "Show whether a key is cached, with its size and TTL",
-		Long:  "Show whether the nodes have a value for a key, with its size and what is left of its TTL.\n\n" + cacheKeyHelp,
+		Long:  "Show whether the nodes have a key's value, with its size and what is left of its TTL.\n\n" + cacheKeyHelp,
 		Example: `  klatch cache get --application shop --cache products 7
   klatch cache get --application shop --cache default --prefix site1 price:7
   klatch cache get --application shop --cache orders '["ann", 2027]'`,

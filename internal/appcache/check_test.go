@@ -72,6 +72,16 @@ func (c *testCluster) wantProducts(count int) {
 	}
 }
 
+func TestCheckAtAMemberThatIsBehindKeepsTheClientsEpoch(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *testCluster, _ string) {
+		ahead := c.begin(0).Position
+		ahead.Epoch++ // another member has got a purge sooner
+		if reply := c.nodes[2].checkFrom(ahead); reply.Position != ahead || reply.Reset {
+			t.Errorf("check = %+v, want the position %+v", reply, ahead)
+		}
+	})
+}
+
 func TestMissesOnFullNodesLoadOnce(t *testing.T) {
 	testkit.Exhaustive(t)
 	atScale(t, 1000, func(t *testing.T, c *testCluster, keys int) {
@@ -105,8 +115,10 @@ func TestFloodOfInvalidationsSparesOtherApplications(t *testing.T) {
 		}
 		synctest.Wait()
 		for _, n := range c.nodes {
-			if logged := n.replica.log.scopes; logged != min(keys, maxLogged) {
-				t.Errorf("the log has %d scopes, want %d", logged, min(keys, maxLogged))
+			// A full log forgets all scopes of an epoch together.
+			logged := n.replica.log.scopes
+			if logged > min(keys, maxLogged) || logged < min(keys, maxLogged-purge.MaxScopes) {
+				t.Errorf("the log has %d scopes, want up to %d", logged, min(keys, maxLogged))
 			}
 		}
 		c.wantProducts(300)

@@ -57,9 +57,10 @@ func (l *leader) follower(m member) *follower {
 func (l *leader) commit(c change, now time.Time) {
 	c.Evicted = append(c.Evicted, l.apply(c, now)...)
 	c.Values = slices.DeleteFunc(c.Values, func(v value) bool { return !v.isReplicated() })
+	isWrite := c.Epoch != 0 || c.Results != nil || c.Evicted != nil
 	for _, f := range l.followers {
 		// A load need not reach the backup, so its client does not wait, and it must not let a queue grow.
-		isWanted := c.Epoch != 0 || c.Results != nil || c.Evicted != nil || (len(c.Values) > 0 && len(f.queue) < maxBacklog)
+		isWanted := isWrite || (len(c.Values) > 0 && len(f.queue) < maxBacklog)
 		if f.getsValues && isWanted {
 			f.push(c)
 		} else if c.Epoch != 0 {

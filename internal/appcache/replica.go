@@ -95,14 +95,13 @@ func (r *replica) copyPages(yield func([]change) bool) {
 	r.valuePages((*value).isReplicated, time.Now)(yield)
 }
 
-// valuePages yields the selected values, as copyPages does, and those first that a table evicts last. The TTLs of a page
-// count from what clock returns.
+// valuePages yields the selected values, as copyPages does, and those first that a table evicts last. The TTLs of a
+// page count from what clock returns.
 func (r *replica) valuePages(isSelected func(*value) bool, clock func() time.Time) iter.Seq[[]change] {
 	return func(yield func([]change) bool) {
 		var page []change
 		size, now, indexes := 0, clock(), map[*group]int{}
-		t := r.values
-		for _, e := range slices.Concat(t.newestFirst(smallClass), t.newestFirst(largeClass), t.newestFirst(loadClass)) {
+		for _, e := range r.values.newestFirst(smallClass, largeClass, loadClass) {
 			size += scopeLength // so that a page without any value does not take longer
 			if cache := e.groups[0]; e.newer != nil && e.isValid(now) && isSelected(&e.value) {
 				if _, found := indexes[cache]; !found {

@@ -107,8 +107,8 @@ type InvalidateRequest struct {
 	Scopes []string `json:"scopes"`
 	// Caches has the scope of each cache that Scopes belong to. Clients of release 0.4 send it, and it has no effect.
 	Caches []string `json:"caches"`
-	// Repeats is Set or Delete if the call stands in for such a write that has failed, and Position is then the client's
-	// from before that delete. The call spares the locks and counters that the write has no claim to.
+	// Repeats is Set or Delete if the call stands in for such a write that has failed, and Position is then the
+	// client's from before that delete. The call spares the locks and counters that the write has no claim to.
 	Repeats Op `json:"repeats"`
 	Position
 }

@@ -210,12 +210,13 @@ func (t *table) evict(now time.Time) (written []loadKey) {
 	return written
 }
 
-// newestFirst returns the entries of a class, in that order within each tenant. One that is removed later loses its
-// links.
-func (t *table) newestFirst(c class) (all []*entry) {
-	for _, in := range t.spaces {
-		for e := in.rings[c].older; e != &in.rings[c]; e = e.older {
-			all = append(all, e)
+// newestFirst returns the entries by class, and in that order within a tenant. A removed one loses its links.
+func (t *table) newestFirst(order ...class) (all []*entry) {
+	for _, c := range order {
+		for _, in := range t.spaces {
+			for e := in.rings[c].older; e != &in.rings[c]; e = e.older {
+				all = append(all, e)
+			}
 		}
 	}
 	return all

@@ -91,13 +91,14 @@ func TestOperatorLooksAtOneKeyAndDeletesIt(t *testing.T) {
 	s.api(cacheAPI+`inspect {`+name+`,"key":"tea","prefix":"site"}`, 200, &value)
 	s.api(cacheAPI+`delete {`+name+`,"key":"tea"}`, 200, &other)
 	if value.Bytes != 1 || value.TimeLeft() < 9*time.Minute || value.TimeLeft() > 10*time.Minute || other.Cached {
-		t.Errorf("the key has %+v, and without its prefix %+v, want one byte for ten minutes, and nothing", value, other)
+		t.Errorf("the key has %+v, and without its prefix %+v, want 1 B for ten minutes, and none", value, other)
 	}
 	s.api(cacheAPI+`inspect {"application":"shop","cache":"typo","key":"tea"}`, 404, nil)
 	s.wantTea(appcache.Hit)
 
 	const find = "POST /cache/key/find cache=application%3Dshop%26name%3Dproducts&key=tea&prefix=site"
-	link := regexp.MustCompile(`href="(/cache/key/delete[^"]*)"`).FindStringSubmatch(s.page(find, "is cached", "1 B"))[1]
+	shown := s.page(find, "is cached", "1 B")
+	link := regexp.MustCompile(`href="(/cache/key/delete[^"]*)"`).FindStringSubmatch(shown)[1]
 	if strings.Contains(link, "=tea") {
 		t.Errorf("the link %s has the key, which may be a secret", link)
 	}

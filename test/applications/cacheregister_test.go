@@ -51,8 +51,8 @@ type access struct {
 	began      time.Duration // when its request or job began
 	start, end time.Duration
 
-	// inFault means that its request overlaps a fault, or the recovery from one. A write may then fail, and a read may
-	// miss, because the clients give up a get after a second. All other results must be exact.
+	// inFault means that its request overlaps a fault, or the recovery from one. It may then fail, but any result
+	// must be exact.
 	inFault bool
 
 	afterMiss bool          // it is a set whose request has missed the key
@@ -192,9 +192,10 @@ func (r *register) mayWrite(a *access) bool {
 	return slices.Contains([]string{opLoad, opSet, opAdd, opIncr}, a.kind) && (a.outcome != no || r.lossy)
 }
 
-// isCertain reports whether a has had its effect by its end. A set after a miss does not report its failure.
+// isCertain reports whether a has had its effect by its end. In the clients of release 0.4, which the lossy stages
+// include, a set after a miss does not report its failure.
 func (r *register) isCertain(a *access) bool {
-	mayFailSilently := a.afterMiss && (r.lossy || a.inFault)
+	mayFailSilently := a.afterMiss && r.lossy
 	return a.outcome != failed && !mayFailSilently
 }
 
@@ -339,11 +340,11 @@ func (r *register) removalDuring(a *access, from, to time.Duration) *access {
 
 // checkAbsence requires a removal for each written value that is gone. A loaded value may go at any time.
 func (r *register) checkAbsence(a *access) (string, *access) {
-	if a.kind == opRead && a.inFault {
-		return "", nil
-	}
 	writer := r.writers[a.seen()]
 	foundLoad := writer != nil && writer.kind == opLoad
+	if foundLoad && a.inFault {
+		return "", nil // a read falls back to its load after a second
+	}
 	if !foundLoad && !a.is(yes, opAdd) && !a.is(no, opRead, opIncr, opTouch, opDelete) {
 		return "", nil
 	}

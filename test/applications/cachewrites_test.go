@@ -213,7 +213,7 @@ func testWritesOutliveRollback(t *testing.T, s *cacheSite) {
 	}
 }
 
-// Server 1 has loaded some products. While the leader hangs, requests on server 0 miss them, change their rows, and set
+// Server 1 has loaded some products. While the leader hangs, requests on server 0 read them, change their rows, and set
 // the new values. If those sets counted as loads, server 1 would keep the old ones.
 func testSetWhileLeaderHangs(t *testing.T, s *cacheSite) {
 	hanging := s.withRole(t, leader)
@@ -240,8 +240,8 @@ func testSetWhileLeaderHangs(t *testing.T, s *cacheSite) {
 		s.shop.require(cacheRow{products, e.row}, version)
 		s.read(t, 1, e)
 	}}.Run(t.Context())
-	if misses.Load() == 0 {
-		t.Errorf("all %d keys have hit, want some misses", count)
+	if misses.Load() > count/2 { // the last loads may not have reached the backup
+		t.Errorf("%d of %d keys have missed, want the reads to wait for the next leader", misses.Load(), count)
 	}
 	hanging.Resume()
 	s.settle(t)

@@ -1,4 +1,4 @@
-"""Django's cache while nodes join, hang and fail."""
+"""Django's cache while nodes join, hang and fail, if it ignores errors. test_trust.py has the default."""
 
 import contextlib
 import os
@@ -10,13 +10,14 @@ from unittest import TestCase
 from servers import KLATCH, Site, until
 
 KEYS = [f"key{number}" for number in range(40)]
+IGNORING = KLATCH | {"OPTIONS": {"IGNORE_EXCEPTIONS": True}}
 PROMPT = 2.5  # seconds; a request that waits for an attempt to time out takes three
 
 
 class FaultTests(TestCase):
     def start(self, store="sqlite", **env):
         self.site = Site(self.enterContext(contextlib.ExitStack()), store=store)
-        self.a, self.b = (self.site.serve({"default": KLATCH}, **env) for _ in range(2))
+        self.a, self.b = (self.site.serve({"default": IGNORING}, **env) for _ in range(2))
         for server in (self.a, self.b):
             server("load", "warm", "value")
 
@@ -81,7 +82,7 @@ class FaultTests(TestCase):
     def test_first_set_after_a_miss_does_not_wait_for_frozen_nodes(self):
         self.start()
         self.b("load", "key", "old")
-        new = self.site.serve({"default": KLATCH})
+        new = self.site.serve({"default": IGNORING})
         new("call", "make_key", "key")  # it has started, but has made no call
         self.signal_nodes(signal.SIGSTOP)
         for server in (self.a, new):

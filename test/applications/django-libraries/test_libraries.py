@@ -46,7 +46,7 @@ class Libraries:
         self.assertEqual([server("call", "get", "flag") for server in self.servers], ["on", "on"])
 
     def test_job_sets_a_large_value(self):
-        for size in (140_000, 900 << 10):
+        for size in (140_000, 1_200_000, 8 << 20):
             self.a("job", "set", "report", "x" * size)
             self.assertEqual(len(self.b("call", "get", "report")), size)
 

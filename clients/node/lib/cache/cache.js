@@ -184,7 +184,8 @@ class Cache {
       if (header.since !== undefined) header.read = [...request.read];
     }
     const status = await this.#write(id, header, item, purges ?? since.purges);
-    if (status === "dropped") request.addRead([item.key]); // an old load, whose parts the next one may use again
+    if (status === "dropped")
+      request.addRead([item.key]); // an old load, whose parts the next one may use again
     else request.removeRead([item.key]);
   }
 

@@ -5,6 +5,7 @@ import json
 import os
 import time
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from unittest import mock
 
 import waffle
@@ -56,6 +57,27 @@ def job(request, method, *args):
 def miss_and_set(request, missed, key, value, timeout=300):
     cache.get(missed)
     cache.set(key, value, timeout)
+
+
+def set_code_after(request, arrived, released):
+    """Wait for a lock that the cache knows nothing of, and then create a code unless there is one."""
+    cache.get("settings")
+    Path(arrived).touch()
+    while not Path(released).exists():
+        time.sleep(0.001)
+    if cache.get("code") is None:
+        cache.set("code", "new")
+
+
+def outlive_lock(request):
+    """Return whether the holder of an expired lock has failed to release it, and whether the next one still has it."""
+    first, second = cache.lock("lock", timeout=0.05), cache.lock("lock", timeout=600)
+    first.acquire()
+    second.acquire()
+    try:
+        first.release()
+    except ValueError as error:
+        return type(error).__name__, second.owned()
 
 
 def load(request, key, value):

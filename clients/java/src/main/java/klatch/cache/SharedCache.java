@@ -104,7 +104,8 @@ public final class SharedCache {
             return completedFuture(found);
         }
         if (round == MAX_ROUNDS) {
-            return CompletableFuture.failedFuture(new KlatchException(503, "The cache's nodes keep changing, or are older than this client", null));
+            return CompletableFuture.failedFuture(
+                    new KlatchException(503, "The cache's nodes keep changing, or are older than this client", null));
         }
         TraceContext trace = caches.tracing.current();
         return caches.invalidations

@@ -236,7 +236,8 @@ class BesideRedisTest extends RedisFixture {
             b(store).put("read" + key, "value");
             CacheJobs.job(() -> {
                 assertEquals("value", a(store).get("read" + key, String.class));
-                elsewhere(() -> Stream.of(evictsWhatWasRead ? "read" + key : key, key).forEach(b(store)::evict));
+                elsewhere(() ->
+                        Stream.of(evictsWhatWasRead ? "read" + key : key, key).forEach(b(store)::evict));
                 assertNull(a(store).get(key));
                 a(store).put(key, "new");
             });

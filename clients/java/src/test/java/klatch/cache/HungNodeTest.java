@@ -92,8 +92,9 @@ class HungNodeTest extends SharedCacheFixture {
         Request first = hangsBeforeMiss ? a.miss(new Request(), "k") : early;
         assertQuick(() -> a.cache.setQuietly(first, "k", a.encode("new")).join());
         a.miss(new Request(), "noticed");
-        assertQuick(() -> KEYS.forEach(key ->
-                a.cache.setQuietly(a.miss(new Request(), key), key, a.encode("new")).join()));
+        assertQuick(() -> KEYS.forEach(key -> a.cache
+                .setQuietly(a.miss(new Request(), key), key, a.encode("new"))
+                .join()));
 
         nodes.getFirst().signal("CONT");
         until(() -> !"old".equals(b.peek(new Request(), "k").value()));

@@ -65,7 +65,7 @@ abstract class SharedCacheFixture {
             connect(node);
             caches = new Caches(application, () -> client, (level, line, cause) -> lines.add(line));
             bePatient(caches);
-            cache = caches.create("test", 8 << 20, this);
+            cache = caches.create("test", 32 << 20, this);
             apps.add(this);
         }
 

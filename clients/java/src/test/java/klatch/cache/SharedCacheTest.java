@@ -290,7 +290,8 @@ class SharedCacheTest extends SharedCacheFixture {
         assertFalse(b.peek(new Request(), "set").isHit(), "the old value has stayed");
         Request request = a.miss(new Request(), "set");
         Value large = a.encode(largest + "x");
-        var error = assertThrows(IllegalArgumentException.class, () -> Blocking.join(a.cache.set(request, "set", large)));
+        var error =
+                assertThrows(IllegalArgumentException.class, () -> Blocking.join(a.cache.set(request, "set", large)));
         assertTrue(error.getMessage().contains("cannot store a value of 8389633 bytes"), error::getMessage);
     }
 

@@ -2,8 +2,8 @@ package klatch.cache;
 
 import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
-import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.nio.file.Path;
@@ -11,9 +11,9 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
 import klatch.client.KlatchException;
 import klatch.spring.cache.CacheJobs;
-import java.util.concurrent.TimeUnit;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -146,7 +146,8 @@ class SpringCacheOutageTest extends SpringCacheFixture {
     @Test
     void readsGoOnWhileWritesFailAndFillsHang() throws Exception {
         try (var gate = new Gate(node);
-                var server = start(Shop.class, NO_WEB, PATIENT, IGNORING, "klatch.nodes=" + gate.url, "klatch.discovery=false")) {
+                var server = start(
+                        Shop.class, NO_WEB, PATIENT, IGNORING, "klatch.nodes=" + gate.url, "klatch.discovery=false")) {
             gate.fail("put|invalidate");
             gate.hold("fill");
             caches(server).calls.maxReadNanos = TimeUnit.SECONDS.toNanos(3);

@@ -19,7 +19,8 @@ import org.springframework.cache.CacheManager;
 class SpringCacheTracingTest extends SpringCacheFixture {
     /** A response that serves for a check, a get and a put. */
     private static final FakeNode.Response RESPONSE = new FakeNode.Response(
-            200, Map.of("source", "s", "epoch", 1, "reset", true, "items", List.of(Map.of("status", "load", "epoch", 1))));
+            200,
+            Map.of("source", "s", "epoch", 1, "reset", true, "items", List.of(Map.of("status", "load", "epoch", 1))));
 
     @Test
     void callsContinueTheCallersTraceExceptTheSharedCheck() throws Exception {

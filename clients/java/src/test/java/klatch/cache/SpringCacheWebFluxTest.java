@@ -348,6 +348,10 @@ class SpringCacheWebFluxTest extends SpringCacheFixture {
                 Mono.defer(() -> b.put(key, "other")).subscribeOn(threads).block();
                 Mono.defer(() -> a.put(key, value)).subscribeOn(threads).block();
                 assertEquals(value, cached().get());
+                Mono.fromFuture(() -> b.putInFuture(key, "in future"))
+                        .subscribeOn(threads)
+                        .block();
+                assertEquals("in future", cached().get());
             }
         }
     }
@@ -481,14 +485,15 @@ class SpringCacheWebFluxTest extends SpringCacheFixture {
         try {
             // Each method of the kind that Prices has ends on a thread of Schedulers.parallel().
             results = Flux.range(0, 2 * Schedulers.DEFAULT_POOL_SIZE)
-                    .publishOn(Schedulers.parallel())
                     .flatMapIterable(i -> List.<CompletableFuture<?>>of(
+                            a.putInFuture("in future" + key + i, "value"),
                             a.evict(key).toFuture(),
                             a.evictInFuture(key),
                             a.put(key + i, "value").toFuture(),
                             a.get("get" + key, later("value")).toFuture(),
                             a.futureOnce("future" + key, later("value"))))
                     .collectList()
+                    .subscribeOn(Schedulers.parallel())
                     .block();
             Flux.range(0, 20).concatMap(i -> later("tick")).blockLast(Duration.ofSeconds(2));
             assertFalse(results.stream().anyMatch(CompletableFuture::isDone));

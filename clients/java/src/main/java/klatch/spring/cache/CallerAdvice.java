@@ -68,10 +68,17 @@ final class CallerAdvice implements MethodInterceptor {
                 : null;
         Caller caller = new Caller(callers.get().current(), CompletableFuture.class == type || adapter != null);
         if (hasCachePut(invocation)) {
-            checkBeforeChange(caller, adapter != null && ReactiveCall.mustNotBlock());
+            checkBeforeChange(
+                    caller,
+                    (CompletableFuture.class == type || adapter != null)
+                            && Callers.HAS_REACTOR
+                            && ReactiveCall.mustNotBlock());
         }
         if (CompletableFuture.class == type) {
-            return invokeFuture(invocation, caller);
+            CompletableFuture<Void> checked = caller.annotations.checked;
+            return checked.isDone()
+                    ? invokeFuture(invocation, caller)
+                    : checked.thenCompose(ignored -> invokeLater(invocation, caller));
         }
         if (adapter != null) {
             return new ReactiveCall(this, callers.get(), invocation, caller).run(adapter);
@@ -88,7 +95,7 @@ final class CallerAdvice implements MethodInterceptor {
 
     /**
      * Gives a {@code @CachePut} a check from after its call, and from before the method changes its data. On an event loop,
-     * the subscription to the method's publisher waits for that check. In a transaction, the put gets a later one.
+     * the method's call, or the subscription to its publisher, is put off until then. In a transaction, the put gets a later one.
      */
     private void checkBeforeChange(Caller caller, boolean isOnEventLoop) {
         Caches caches = callers.get().caches;
@@ -114,7 +121,17 @@ final class CallerAdvice implements MethodInterceptor {
         return operations != null && operations.stream().anyMatch(CachePutOperation.class::isInstance);
     }
 
-    private Object invokeFuture(MethodInvocation invocation, Caller caller) throws Throwable {
+    @SuppressWarnings("PMD.AvoidCatchingGenericException") // the method's own error becomes that of its future
+    private CompletableFuture<?> invokeLater(MethodInvocation invocation, Caller caller) {
+        try {
+            CompletableFuture<?> result = invokeFuture(invocation, caller);
+            return result == null ? CompletableFuture.completedFuture(null) : result;
+        } catch (Throwable e) {
+            return CompletableFuture.failedFuture(e);
+        }
+    }
+
+    private CompletableFuture<?> invokeFuture(MethodInvocation invocation, Caller caller) throws Throwable {
         caller.transaction = callers.get().threadTransaction();
         var result = (CompletableFuture<?>) proceed(invocation, caller, UnaryOperator.identity());
         if (result == null) {
