@@ -103,7 +103,7 @@ func TestSmokeRegisterChecker(t *testing.T) {
 		{"1-6 peek 1, 2-2 load 1, 3-4 delete no, 7-8 peek 1", old, old},
 		{"1-1 load 1, 2-3 set 2, 4-5 peek 1", old, old},
 
-		// Only a delete overtakes a set after a miss. In a fault, such a set may fail without an error.
+		// Only a delete overtakes a set after a miss.
 		{"3-4 delete no, 5-6 set 1 began=1 missed=2, 7-8 peek no", "", ""},
 		{"3-4 delete no, 5-6 set 1 began=1 missed=2, 7-8 peek 1", old, old},
 		{"3-4 delete no, 5-6 set 1, 7-8 set 2 began=1 missed=2, 9-10 peek no", "", ""},
@@ -130,8 +130,9 @@ func TestSmokeRegisterChecker(t *testing.T) {
 		{"1-2 set 1, 3-4 incr failed, 5-6 incr 1+3", failure, invented},
 		{"1-2 set 1, 3-6 incr no, 4-5 peek 1+1", invented, ""},
 
-		// A fault excuses a miss and a failure, but no wrong result of a write.
-		{"1-2 set 1, 3-4 peek no fault, 5-6 peek 1", "", ""},
+		// A fault excuses a failure, but no miss and no wrong result of a write.
+		{"1-2 set 1, 3-4 peek failed fault, 5-6 peek 1", "", ""},
+		{"1-2 set 1, 3-4 peek no fault, 5-6 peek 1", vanished, ""},
 		{"1-2 set 1, 3-4 peek no fault, 5-6 peek no", vanished, ""},
 		{"1-2 set 1, 3-4 set 2, 5-6 peek 1 fault", old, old},
 		{"1-2 add 1, 3-4 add 2 fault", vanished, ""},
