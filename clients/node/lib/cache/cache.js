@@ -2,9 +2,11 @@
 
 const { setTimeout: sleep } = require("node:timers/promises");
 const { LRUCache } = require("lru-cache");
-const { KlatchError, checkOption } = require("../client/errors.js");
+const { checkOption } = require("../client/errors.js");
+const { Entry, open, sizeOf } = require("./entry.js");
 const { Flight } = require("./flight.js");
-const { decode, encode } = require("./json.js");
+const { encode } = require("./json.js");
+const { Lookups } = require("./lookups.js");
 const { Misses } = require("./misses.js");
 const { unlessOverdue } = require("./overdue.js");
 const { Scopes, textOf } = require("./scopes.js");
@@ -12,25 +14,8 @@ const { textOfHit, toItem } = require("./values.js");
 
 const MAX_TTL_MS = 100 * 365 * 86_400_000; // stands for a value that does not expire
 const LOAD_TTL_MS = 600_000;
-const MAX_ROUNDS = 5; // of a read whose node does not know this process's position
 const POLL_MS = 100; // the least time between two gets that find all of their keys pending
 const PEER_WAIT_MS = 4_000; // the longest that a node waits for an unreachable peer
-const ENTRY_BYTES = 300; // the approximate memory of an entry, without its key, value and scopes
-const SCOPE_BYTES = 50;
-
-/**
- * A value, as text. It was valid at `epoch`, which only `purges` can judge; see purges.js. A private entry has no
- * `purges`, so it is never valid, and never kept.
- */
-class Entry {
-  constructor(text, scopes, purges, epoch, ttlMs) {
-    this.text = text;
-    this.scopes = scopes;
-    this.purges = purges;
-    this.epoch = epoch;
-    this.expires = performance.now() + ttlMs;
-  }
-}
 
 /** One named cache. index.d.ts documents its options and methods. */
 class Cache {
@@ -41,6 +26,7 @@ class Cache {
   #scopes;
   #entries; // by the text of the key
   #flights = new Map(); // the latest Flight of each key that has one
+  #lookups;
   #counter;
   #requests;
   #checks;
@@ -67,6 +53,7 @@ class Cache {
     this.#invalidations = parts.invalidations;
     this.#writes = parts.writes;
     this.#logger = parts.logger;
+    this.#lookups = new Lookups(name, this.#scopes, parts, (...hit) => this.#keepHit(...hit));
   }
 
   async get(key, load) {
@@ -79,7 +66,7 @@ class Cache {
     if (!rides && !(check.ended && firstCheck.ended)) await Promise.all([check.done, firstCheck.done]);
     const hit = this.#hit(id, check);
     if (hit) return open(hit, request);
-    if (!load) return this.#find(id, request, check);
+    if (!load) return this.#lookups.find(id, request, check);
     const loadMany = async () => new Map([[key, await load(key)]]);
     const entries = await this.#read(new Map([[id, key]]), request, check, firstCheck, loadMany);
     return open(entries.get(id), request);
@@ -220,42 +207,11 @@ class Cache {
     return this.#writes.isIdle || this.#writes.inFlight([this.#scopes.ofKey(id)]).length === 0;
   }
 
-  /** Returns the owner's value of a key, for a read without a load function. */
-  async #find(id, request, check) {
-    const scopes = [this.#scopes.all, this.#scopes.ofKey(id)];
-    const [write] = check.purges || !this.#ignoresErrors ? this.#writes.inFlight([scopes[1]]) : [];
-    let item;
-    if (write) {
-      const ended = await (this.#ignoresErrors ? unlessOverdue(write) : write).catch(() => undefined);
-      // A delete that the request has not awaited may just have ended. It must not drop the set after this miss.
-      if (ended) check = this.#checks.of(request);
-      else item = { failed: true };
-      await check.done;
-    }
-    item ??= (await this.#owners.get(this.#name, [scopes[1]], check))[0];
-    if (!this.#ignoresErrors && !this.#isCertain(item, scopes)) item = await this.#insist(scopes);
-    const entry = this.#entryOf(item, scopes);
+  /** Returns the entry for an owner's item if that is a hit, and keeps it if it may. */
+  #keepHit(id, item, keyScopes) {
+    const entry = this.#entryOf(item, keyScopes);
     if (entry && this.#isValid(entry)) this.#entries.set(id, entry);
-    if (entry) return open(entry, request);
-    (request.misses ??= new Misses()).add(scopes[1], { check, item });
-    return undefined;
-  }
-
-  /** Reports whether an item is a hit that this process may use, or a miss whose epoch a set can refer to. */
-  #isCertain({ status, tags = [], epoch, purges }, scopes) {
-    if (status === "hit") return !this.#invalidations.haveFailed([...scopes, ...tags]);
-    return epoch !== undefined && purges === this.#checks.purges;
-  }
-
-  /** Returns a certain item, or throws. */
-  async #insist(scopes) {
-    for (let round = 0; round < MAX_ROUNDS; round++) {
-      await this.#invalidations.retryNow();
-      if (round > 0) await this.#checks.refresh(); // a node has responded, but does not know this process's position
-      const item = await this.#owners.insist(this.#name, scopes[1]);
-      if (this.#isCertain(item, scopes)) return item;
-    }
-    throw new KlatchError(503, "unavailable", "the cache's nodes keep changing, or are older than this client");
+    return entry;
   }
 
   /** Returns the entry of a key, if a request with this check may use it. */
@@ -470,24 +426,9 @@ class Cache {
   }
 }
 
-/** Returns a copy of an entry's value for a request. */
-function open(entry, request) {
-  request.addRead(entry.scopes);
-  return decode(entry.text);
-}
-
 function toMilliseconds(ttl) {
   checkOption(typeof ttl === "number" && ttl > 0, "ttl must be a positive number of seconds");
   return Math.min(Math.ceil(1000 * ttl), MAX_TTL_MS);
-}
-
-function sizeOf({ text, scopes }, id) {
-  return ENTRY_BYTES + bytesOf(id) + bytesOf(text) + SCOPE_BYTES * scopes.length;
-}
-
-/** Returns the memory of a string. V8 uses two bytes for each character, unless all of them fit into one. */
-function bytesOf(text) {
-  return /[^\0-\xff]/.test(text) ? 2 * text.length : text.length;
 }
 
 module.exports = { Cache };

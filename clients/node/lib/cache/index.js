@@ -7,6 +7,7 @@
 //   call carry that question, such as the read of the session. purges.js remembers the replies.
 // - cache.js serves the values that are still valid. On a miss, it starts a flight (flight.js), which asks the key's
 //   owner (owners.js), and runs the application's load function unless the owner has the value.
+// - lookups.js serves the reads without a load function.
 // - invalidations.js sends invalidations, and retries those that have failed.
 // - writes.js sends sets and deletes to the key's owner. misses.js knows which sets follow a miss.
 // - keyv.js adapts a cache to Keyv.

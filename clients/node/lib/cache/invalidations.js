@@ -16,6 +16,7 @@ class Invalidations {
   #checks;
   #failed = new Map(); // by the JSON of a call's further fields, a Map from each scope to a symbol for its last failure
   #timer; // set from the first failure until all retries have succeeded
+  #retrying; // the result of retryNow, which concurrent reads share
   #closed = false;
   #batches = new Batches({ calls: MAX_CALLS, items: MAX_SCOPES }, (fields, scopes) => this.#call(fields, scopes));
 
@@ -58,7 +59,12 @@ class Invalidations {
   }
 
   /** Sends the invalidations that have failed so far. It throws if they fail again. */
-  async retryNow() {
+  retryNow() {
+    if (this.#failed.size > 0) this.#retrying ??= this.#sendFailed().finally(() => (this.#retrying = undefined));
+    return this.#retrying;
+  }
+
+  async #sendFailed() {
     for (const [fields, failed] of [...this.#failed]) {
       const batch = new Map(failed);
       await this.#batches.add(JSON.parse(fields), [...batch.keys()]);

@@ -45,7 +45,7 @@ class KeyvStore {
 
   /** @param {string[]} keys */
   async getMany(keys) {
-    return Promise.all(keys.map((key) => this.get(key)));
+    return Promise.all(keys.map((key) => this.#cache.get(this.#keyOf(key))));
   }
 
   /** @param {string} key */

@@ -162,6 +162,7 @@ for (const [name, connect] of Object.entries(BACKENDS)) {
       await server.write(2, "new");
       edited.open();
       assert.equal(await slow, "old");
+      if (name === "Redis") await until(() => server.cache.get("/titles/2")); // NestJS responds before its set
       await server.warm(2);
       assert.equal(await server.read(2), overtaken);
     });
