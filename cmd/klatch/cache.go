@@ -14,7 +14,8 @@ import (
 )
 
 const cacheKeyHelp = `KEY is the key as the application's code has it. Add --prefix for Django's
-KEY_PREFIX or Keyv's namespace. Write a Python tuple as a JSON array.
+KEY_PREFIX or Keyv's namespace. Write a Python tuple as a JSON array,
+a number without trailing zeros, and a datetime as its isoformat() in UTC.
 In Django, the cache's name is "default" unless LOCATION has another.`
 
 func newCache() *cobra.Command {
@@ -57,7 +58,7 @@ func cacheKeyCommand(operation string, write func(io.Writer, admin.CachedValue),
 			return err
 		}
 		if !value.Cached && key.Prefix == "" {
-			fmt.Fprintln(client.Notes, "If the application has a KEY_PREFIX or a Keyv namespace, add --prefix.")
+			fmt.Fprintln(client.Notes, "If you expected a value, see --help for --prefix, --key-version and the key's form.")
 		}
 		return client.Print(text, func(w io.Writer) { write(w, value) })
 	})
@@ -78,6 +79,6 @@ func writeDeletedValue(w io.Writer, value admin.CachedValue) {
 	if value.Cached {
 		fmt.Fprintln(w, "deleted")
 	} else {
-		fmt.Fprintln(w, "no node had a value; any copy in the application's processes is deleted")
+		fmt.Fprintln(w, "no node had a value for this key")
 	}
 }

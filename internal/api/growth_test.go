@@ -88,6 +88,7 @@ var needNode = []string{
 	"GET /debug/pprof/{name}", "GET /metrics", "GET /v1/store", "POST /v1/cluster/log-level",
 	"POST /v1/application-caches/check", "POST /v1/application-caches/get", "POST /v1/application-caches/fill",
 	"POST /v1/application-caches/put", "POST /v1/application-caches/invalidate", "POST /v1/application-caches/purge",
+	"POST /v1/application-caches/inspect", "POST /v1/application-caches/delete",
 }
 
 // data is the size of the stored data: the number of unrelated records of each kind, the number of attributes in the

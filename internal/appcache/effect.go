@@ -20,7 +20,9 @@ type effect struct {
 func effectOf(op Op, item Fill, e *entry, now time.Time) effect {
 	switch {
 	case op == Set || (op == Add && !e.isShared()):
-		return effect{status: Stored, changes: true, next: newValue(item)}
+		next := newValue(item)
+		next.Added = op == Add
+		return effect{status: Stored, changes: true, next: next}
 	case op == Add:
 		return effect{status: Exists}
 	case op != Incr && item.Integer != nil && !e.isShared():

@@ -379,7 +379,7 @@ func TestInvalidationForAFailedWriteSparesLocksAndCounters(t *testing.T) {
 		}{
 			{Set, "", false, "load"}, {Set, Set, false, "value"}, {Set, afterMiss, false, "value"},
 			{Delete, "", true, "load"}, {Delete, Add, false, "load"}, {Delete, Add, true, "value"},
-			{Delete, afterMiss, true, "load"}, {"", Add, true, "load"},
+			{Delete, Set, true, "load"}, {"", Add, true, "load"},
 		} {
 			c.invalidate(0, key)
 			r := c.begin(1)

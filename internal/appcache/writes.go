@@ -76,7 +76,7 @@ func (l *leader) spares(tenant string, req *InvalidateRequest, key string, now t
 		return false
 	}
 	isLater := !l.log.continues(tenant, req.Position) || l.log.generation(tenant, key).Epoch > req.Epoch
-	return req.Repeats == Set || (isLater && !e.Loaded)
+	return req.Repeats == Set || (isLater && e.Added)
 }
 
 func (l *leader) isStale(c *writeCall) bool {

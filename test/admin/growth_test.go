@@ -36,11 +36,13 @@ var operatorSamples = []routeSample{
 	{`GET /v1/caches`, 200, growth.Constant},
 	{`POST /v1/caches/purge {"name":"prices","tags":[<"#",>"a"]}`, 404, growth.Constant},
 	{cacheAPI + `check {"application":"shop","source":"<#>"}`, 200, growth.Constant},
-	{cacheAPI + `get {"application":"a","cache":"b","source":"<#>","keys":["` + teaKey + `"]}`, 200, growth.Constant},
+	{cacheAPI + `get {` + ab + `,"version":2,"source":"<#>","keys":["` + teaKey + `"]}`, 200, growth.Constant},
 	{cacheAPI + `fill {"application":"a","cache":"b","items":[<{"key":"#"},>{}]}`, 400, growth.Constant},
-	{cacheAPI + `put {"application":"a","cache":"b","items":[{"key":"` + teaKey + `"}]}`, 200, growth.Constant},
+	{cacheAPI + `put {` + ab + `,"id":"x","items":[{"key":"` + teaKey + `"}]}`, 200, growth.Constant},
 	{cacheAPI + `invalidate {"scopes":[<"#",>"a"]}`, 400, growth.Constant},
 	{cacheAPI + `purge {"application":"a","cache":"typo","tags":["<#>"]}`, 404, growth.Constant},
+	{cacheAPI + `inspect {"application":"a","cache":"typo","key":"[<#,>1]"}`, 404, growth.Constant},
+	{cacheAPI + `delete {"application":"a","cache":"typo","key":"<#>"}`, 404, growth.Constant},
 	{`POST /v1/cluster/log-level {"level":"<#>"}`, 400, growth.Constant},
 	{`GET /v1/store`, 200, growth.Constant},
 	{`GET /v1/store/backup`, 200, growth.Linear},
@@ -203,3 +205,5 @@ func openNode(t *testing.T, store string) (*servers, *klatch.Node) {
 	servers := newServers(noOrigin)
 	return servers, servers.open(t, store)
 }
+
+const ab = `"application":"a","cache":"b"`

@@ -129,15 +129,14 @@ describe("a write", { timeout: 60_000 }, () => {
     assert.deepEqual([await a.cache.get("guesses"), await b.cache.get("guesses")], [[1], [1]]);
   });
 
-  test("that fails to delete removes no value that has been written since", async (t) => {
+  test("that fails to delete removes a value that its process has not heard of", async (t) => {
     const [a, b] = await startTwo(t);
-    for (const key of ["lock", "code"]) await a.cache.set(key, "old");
+    await a.cache.get("first");
+    await b.cache.set("code", "old");
     a.fault = (operation) => ["put", "invalidate"].includes(operation) && DOWN;
-    for (const key of ["lock", "code"]) await assert.rejects(a.cache.delete(key), { status: 503 });
-    await b.cache.delete("lock");
-    await b.cache.set("lock", "next");
+    await assert.rejects(a.cache.delete("code"), { status: 503 });
     a.fault = () => {};
-    assert.deepEqual([await a.cache.get("code"), await a.cache.get("lock")], [undefined, "next"]);
+    assert.deepEqual([await a.cache.get("code"), await b.cache.get("code")], [undefined, undefined]);
   });
 
   test("does not expire without a TTL, unlike a load", async (t) => {
@@ -218,6 +217,7 @@ describe("a set after a miss", { timeout: 60_000 }, () => {
       for (const [steps, want] of [
         [[miss], "value"],
         [[miss, foreign], undefined],
+        [[miss, foreign, miss], undefined],
         [[miss, foreign, () => a.cache.set("k", "old"), miss], undefined],
         [[miss, own], "value"],
         [[() => a.cache.get("other"), own, miss], "value"],

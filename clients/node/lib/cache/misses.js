@@ -25,6 +25,8 @@ class Misses {
    * @param {Miss} miss
    */
   add(key, miss) {
+    const earlier = this.#misses.get(key)?.item;
+    if (earlier?.purges) miss.item = earlier; // the value may come from a load that began then
     if (remember(this.#misses, key, miss)) this.#hasForgotten = true;
   }
 

@@ -73,10 +73,17 @@ class Caller:
         checks = request.checks(self.table.application)
         after = checks[-1].serial - 1 if checks and request.has_locked else 0
         with self.table.application.lock:
-            misses = {name: Miss(request, item, expires, after) for name, item in items.items()}
+            misses = {name: Miss(request, self._dated(name, item), expires, after) for name, item in items.items()}
             for miss in _remember(self._misses, misses):
                 if not self._oldest_forgotten() or miss.expires > self._forgotten[-1].expires:
                     self._forgotten.append(Miss(miss.request, {}, miss.expires + FORGOTTEN_INTERVAL))
+
+    def _dated(self, name: Name, item: Fields) -> Fields:
+        """Give an item the epoch of the request's earlier miss, since a load may have begun then."""
+        earlier = self._misses.get(name) if self.in_request else None
+        if earlier and "epoch" in earlier.item and "epoch" in item:
+            return item | {"epoch": earlier.item["epoch"], "purges": earlier.item["purges"]}
+        return item
 
     def is_private(self, name: Name) -> bool:
         """Report whether the caller's miss of a key was private, as in an outage. No fill may follow it."""

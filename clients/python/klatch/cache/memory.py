@@ -61,7 +61,7 @@ class MemoryClient(Client):
                 purged = self._purged_after(body.get("epoch", 0))
                 return {"source": "memory", "epoch": len(self._purges), "purged": purged, "reset": "source" not in body}
             case "get":
-                return {"items": [self._get(key, "maxBytes" in body) for key in body["keys"]]}
+                return {"items": [self._get(key) for key in body["keys"]]}
             case "invalidate":
                 self._purge(body["scopes"], is_delete=True)
             case "fill":
@@ -73,13 +73,11 @@ class MemoryClient(Client):
                 return {"epoch": len(self._purges), "items": results}
         return {}
 
-    def _get(self, key: str, omits: bool) -> Fields:
+    def _get(self, key: str) -> Fields:
         stored = self._find(key)
         if not stored:
             return {"status": "load", "epoch": len(self._purges)}
         ttl = int(1000 * (stored.expires - time.monotonic()))
-        if omits:
-            return {"status": "omitted", "ttlMs": ttl}
         hit = {"status": "hit", "epoch": len(self._purges), "ttlMs": ttl, "private": stored.op != "fill"}
         return hit | stored.content
 

@@ -132,18 +132,17 @@ class Access:
         item = {"key": self._table.scopes.of_key(name), "integer": holder}
         return bool(self._caller.send(self._request, Write("delete", {name: item}))[0]["status"] == "deleted")
 
+    def inspect(self, name: Name) -> Fields:
+        """Return the owner's item for a key, whatever the transaction has done. It has no value but an integer."""
+        key = self._table.scopes.of_key(name)
+        self._table.application.invalidations.retry_now()
+        return self._table.application.owners.insist(self._table.name, [key], maxBytes=8)[key]
+
     def time_left(self, name: Name) -> float:
         """Return the seconds until a key expires, which may be infinite. Return 0 if it has no value."""
         journal = self._transaction.journals.get(self._table)
-        if journal:  # the transaction may have its own value, or none
-            found = self.look_up([name]).get(name)
-            left = found.entry.time_left() if found else 0
-        else:
-            key = self._table.scopes.of_key(name)
-            self._table.application.invalidations.retry_now()
-            left = (
-                self._table.application.owners.insist(self._table.name, [key], maxBytes=0)[key].get("ttlMs", 0) / 1000
-            )
+        own = self._withheld(journal, name) if journal else None
+        left = own.entry.time_left() if own else self.inspect(name).get("ttlMs", 0) / 1000
         return math.inf if left > MAX_TTL / 2 else max(left, 0)
 
     def delete(self, names: Collection[Name]) -> bool:

@@ -141,14 +141,14 @@ class KlatchCache(BaseCache):
         return Lock(self._access, self._name(key, version), timeout, sleep, blocking, blocking_timeout, thread_local)
 
     def incr_version(self, key: Any, delta: int = 1, version: int | None = None) -> int:
-        """Like Django's, which would lose the value's tags."""
+        """Like Django's, which would lose the value's tags and its TTL."""
         version = self.version if version is None else version
         name = self._name(key, version)
         access = self._access()
         found = access.look_up([name]).get(name)
         if not found:
             raise ValueError(f"Key '{key}' not found")
-        value = Value(found.entry.data, found.entry.scopes[2:], self._ttl(DEFAULT_TIMEOUT))
+        value = Value(found.entry.data, found.entry.scopes[2:], found.entry.time_left())
         access.set_many({self._name(key, version + delta): value})
         access.delete([name])
         return version + delta

@@ -75,12 +75,11 @@ class Lock:
 
     def locked(self) -> bool:
         """Report whether anybody holds the lock."""
-        return bool(self._access().look_up([self.name]))
+        return "ttlMs" in self._access().inspect(self.name)
 
     def owned(self) -> bool:
         """Report whether this object holds the lock."""
-        found = self._access().look_up([self.name]).get(self.name)
-        return found is not None and found.value == getattr(self._local, "holder", math.nan)
+        return bool(self._access().inspect(self.name).get("integer") == getattr(self._local, "holder", math.nan))
 
     def release(self) -> None:
         holder = self._holder()

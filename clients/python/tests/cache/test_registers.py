@@ -25,6 +25,11 @@ class RegisterTests(Processes, SimpleTestCase):
             self.assertRaises(KlatchError, in_request(read, "revoked").result)
             self.assertRaises(KlatchError, read, "revoked")
 
+    def test_lock_is_never_taken_for_free_in_an_outage(self):
+        self.ignore_exceptions()
+        self.tap.fail(*EVERYTHING)
+        self.assertRaises(KlatchError, self.a.lock("lock").locked)
+
     def test_loads_and_fragments_are_served_in_an_outage(self):
         template = Engine(libraries={"cache": "django.templatetags.cache"}).from_string(
             "{% load cache %}{% cache 60 name %}text{% endcache %}"
@@ -53,8 +58,9 @@ class RegisterTests(Processes, SimpleTestCase):
             self.a.get("missing")
             for key in ("missing", "guesses", "price"):
                 self.assertRaises(KlatchError, self.a.set, key, "new")
-        self.assertEqual(self.a.get_many(["guesses", "price"]), {"guesses": [1, 2]})
-        self.assertEqual(self.b.get_many(["guesses", "price"]), {"guesses": [1, 2]})
+        self.assertEqual(self.a.get("guesses"), [1, 2])
+        until(lambda: self.b.get("price") is None)
+        self.assertEqual(self.everywhere("guesses"), [[1, 2]] * 2)
 
     def test_retry_of_a_delete_spares_only_the_next_holders_lock(self):
         self.a.set_many({"lock": "first", "code": "old"})
@@ -63,8 +69,8 @@ class RegisterTests(Processes, SimpleTestCase):
         self.b.delete("lock")
         self.assertTrue(self.b.add("lock", "second"))
         self.tap.fail()
-        self.assertEqual(self.a.get_many(["lock", "code"]), {"lock": "second"})
-        until(lambda: self.b.get_many(["lock", "code"]) == {"lock": "second"})
+        until(lambda: self.a.get("code") is None)
+        self.assertEqual(self.everywhere("lock"), ["second"] * 2)
 
     def test_set_after_a_miss_counts_from_that_miss_unless_a_read_value_has_been_invalidated(self):
         removals = {
@@ -102,6 +108,14 @@ class RegisterTests(Processes, SimpleTestCase):
             self.a.set("code", "new")
         self.assertEqual(self.everywhere("code"), ["new", "new"])
 
+    def test_second_miss_lets_no_overtaken_load_in(self):
+        with request():
+            self.a.get("k")
+            in_request(self.b.delete, "k").result()
+            self.assertFalse(self.a.has_key("k"))
+            self.a.set("k", "old")
+        self.assertEqual(self.everywhere("k"), [None, None])
+
     def test_values_of_8_mib_are_shared(self):
         values = {key: key.encode() * size for key, size in {"a": 8 << 20, "b": 1_200_000, "c": 1}.items()}
         self.a.set_many(values)
@@ -118,6 +132,7 @@ class RegisterTests(Processes, SimpleTestCase):
         self.assertEqual([self.a.persist("k"), self.b.ttl("k"), self.b.get("k")], [True, None, "value"])
         self.a.get_or_set("version", give("random"), None)
         self.assertIsNone(self.b.ttl("version"))
+        self.assertEqual(self.b.ttl("version", self.a.incr_version("version")), None)
         self.assertTrue(self.a.expire("k", 0))
         self.assertEqual(self.everywhere("k"), [None, None])
 
@@ -155,7 +170,9 @@ class RegisterTests(Processes, SimpleTestCase):
         with transaction.atomic():
             with self.a.lock("lock"):
                 pass
+            self.a.delete("lock")
             self.assertTrue(spawn(self.b.lock("lock").acquire).result())
+            self.assertEqual([self.a.lock("lock").locked(), self.a.ttl("lock")], [True, None])
         self.assertTrue(self.a.lock("lock").locked())
 
 

@@ -186,7 +186,7 @@ public final class Request {
         misses.merge(
                 scopes,
                 new Missed(since, miss),
-                (old, next) -> miss == Lookup.FAILED ? next : new Missed(old.since, miss));
+                (old, next) -> miss == Lookup.FAILED ? next : old);
         if (misses.size() > MAX_MISSES) {
             misses.remove(misses.keySet().iterator().next());
             hasForgottenMiss = true;

@@ -66,12 +66,12 @@ final class CallerAdvice implements MethodInterceptor {
         ReactiveAdapter adapter = Callers.HAS_REACTOR
                 ? ReactiveAdapterRegistry.getSharedInstance().getAdapter(type)
                 : null;
-        Caller caller = new Caller(callers.get().current(), CompletableFuture.class == type || adapter != null);
+        boolean async = CompletableFuture.class == type || adapter != null;
+        var caller = new Caller(callers.get().current(), async);
         if (hasCachePut(invocation)) {
             checkBeforeChange(
                     caller,
-                    (CompletableFuture.class == type || adapter != null)
-                            && Callers.HAS_REACTOR
+                    async && Callers.HAS_REACTOR
                             && ReactiveCall.mustNotBlock());
         }
         if (CompletableFuture.class == type) {
