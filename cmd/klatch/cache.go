@@ -26,7 +26,7 @@ func newCache() *cobra.Command {
 	}, cacheKeyCommand("inspect", writeCachedValue, &cobra.Command{
 		Use:   "get KEY",
 		Short: "Show whether a key is cached, with its size and TTL",
-		Long:  "Show whether the nodes have a key's value, with its size and what is left of its TTL.\n\n" + cacheKeyHelp,
+		Long:  "Show whether the nodes have a key's value, with its size and its remaining TTL.\n\n" + cacheKeyHelp,
 		Example: `  klatch cache get --application shop --cache products 7
   klatch cache get --application shop --cache default --prefix site1 price:7
   klatch cache get --application shop --cache orders '["ann", 2027]'`,
@@ -58,7 +58,7 @@ func cacheKeyCommand(operation string, write func(io.Writer, admin.CachedValue),
 			return err
 		}
 		if !value.Cached && key.Prefix == "" {
-			fmt.Fprintln(client.Notes, "If you expected a value, see --help for --prefix, --key-version and the key's form.")
+			fmt.Fprintln(client.Notes, "If you expected a value, see --help for --prefix and --key-version.")
 		}
 		return client.Print(text, func(w io.Writer) { write(w, value) })
 	})

@@ -183,10 +183,7 @@ public final class Request {
             since = new Check();
         }
         // The value may come from a load that began at an earlier miss, and from what the request had read by then.
-        misses.merge(
-                scopes,
-                new Missed(since, miss),
-                (old, next) -> miss == Lookup.FAILED ? next : old);
+        misses.merge(scopes, new Missed(since, miss), (old, next) -> miss == Lookup.FAILED ? next : old);
         if (misses.size() > MAX_MISSES) {
             misses.remove(misses.keySet().iterator().next());
             hasForgottenMiss = true;

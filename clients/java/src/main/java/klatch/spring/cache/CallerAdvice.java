@@ -69,10 +69,7 @@ final class CallerAdvice implements MethodInterceptor {
         boolean async = CompletableFuture.class == type || adapter != null;
         var caller = new Caller(callers.get().current(), async);
         if (hasCachePut(invocation)) {
-            checkBeforeChange(
-                    caller,
-                    async && Callers.HAS_REACTOR
-                            && ReactiveCall.mustNotBlock());
+            checkBeforeChange(caller, async && Callers.HAS_REACTOR && ReactiveCall.mustNotBlock());
         }
         if (CompletableFuture.class == type) {
             CompletableFuture<Void> checked = caller.annotations.checked;
