@@ -145,7 +145,7 @@ func TestSmokeRegisterChecker(t *testing.T) {
 
 		// The client retries a failed set as an invalidation.
 		{"1-2 set 1 failed fault, 3-4 set 2, 5-6 peek no", "", ""},
-		{"3-4 set 1 began=1 missed=2 fault, 5-6 set 2, 7-8 peek no", "", ""},
+		{"3-4 set 1 began=1 missed=2 fault, 5-6 set 2, 7-8 peek no", vanished, ""},
 	} {
 		for lossy, want := range map[bool]string{false: c.wantExact, true: c.wantLossy} {
 			got := ""
