@@ -10,6 +10,7 @@ KLATCH = {"APPLICATION": "shop"}
 
 SECRET_KEY = "only for tests"
 ALLOWED_HOSTS = ["*"]
+DATA_UPLOAD_MAX_MEMORY_SIZE = None
 ROOT_URLCONF = "shop.views"
 SESSION_ENGINE = "klatch.django"  # also beside Redis, whose credit is spent under the same lock
 PASSWORD_HASHERS = ["django.contrib.auth.hashers.MD5PasswordHasher"]
