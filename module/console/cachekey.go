@@ -36,6 +36,9 @@ func showCachedKey(r page.Request) (any, error) {
 		return nil, err
 	}
 	shown := cachedKeyPage{CacheScopes: scopesIn(r.Query), Delete: "/cache/key/delete?" + r.Query.Encode()}
+	if err := shown.Validate(); err != nil {
+		return nil, page.BadInput(err)
+	}
 	shown.CachedValue, err = r.Admin.InspectCached(r.Context(), tenant, shown.CacheScopes)
 	return shown, err
 }
