@@ -28,8 +28,9 @@ type Codec struct {
 	extra    int // remaining elements of a record beyond the required ones
 
 	// For encoding.
-	buf bytes.Buffer
-	enc *msgpack.Encoder
+	buf     bytes.Buffer
+	enc     *msgpack.Encoder
+	checked bool // the record gets a checksum
 
 	// For decoding.
 	input []byte

@@ -6,6 +6,8 @@
 // A cluster can mix two releases. Every record, message and notification is a msgpack array. A record starts with a
 // schema number, and a message or notification with its type number.
 //
+// A stored record ends with a checksum; see checksum.go.
+//
 // A newer release may append up to 64 KiB of elements to that array; see [Codec.Appended]. Older releases ignore them.
 // When they rewrite a record whose format ends with [Codec.Newer], they also preserve them. An array inside a record,
 // such as a [Lease], must not grow. Nor do the appended elements outlive a deletion, even in a [Notice].

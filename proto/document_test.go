@@ -42,7 +42,7 @@ func TestDocumentPreservesUnknownFields(t *testing.T) {
 	}
 	changed := got.Clone()
 	changed.Stamp(13, 9)
-	if !bytes.HasSuffix(changed.Encode(), later) {
+	if !bytes.HasSuffix(withoutChecksum(changed.Encode()), later) {
 		t.Errorf("the record ends in %x, want %x", changed.Encode()[len(changed.Encode())-len(later):], later)
 	}
 	if !reflect.DeepEqual(got.Writes, sampleDocument().Writes) {

@@ -52,7 +52,7 @@ func IsIntent(value []byte) bool {
 }
 
 // Encode returns the msgpack encoding.
-func (i Intent) Encode() []byte { return EncodeRecord(i.wire, len(i.Value)) }
+func (i Intent) Encode() []byte { return encodeUnchecked(i.wire, len(i.Value)) }
 
 // DecodeIntent decodes the output of [Intent.Encode].
 func DecodeIntent(p []byte) (Intent, error) {

@@ -67,7 +67,7 @@ const nodeMetaFields = 13
 const maxStoreBytes = 160
 
 // Encode returns the msgpack encoding.
-func (m NodeMeta) Encode() []byte { return EncodeRecord(m.wire, 0) }
+func (m NodeMeta) Encode() []byte { return encodeUnchecked(m.wire, 0) }
 
 // shortened elides the middle of a long text with "…".
 func shortened(text string, limit int) string {

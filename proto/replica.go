@@ -14,7 +14,7 @@ const (
 )
 
 // Encode returns the msgpack encoding.
-func (r Replica) Encode() []byte { return EncodeRecord(r.wire, len(r.Value)) }
+func (r Replica) Encode() []byte { return encodeUnchecked(r.wire, len(r.Value)) }
 
 // DecodeReplica decodes the output of [Replica.Encode]. The result does not alias p.
 func DecodeReplica(p []byte) (Replica, error) {

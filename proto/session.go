@@ -89,6 +89,7 @@ type Session struct {
 	User      string // the logged-in user, if any
 	UserEpoch uint64 // the user's epoch at login; see [User]
 	// ListedUntil is how long the record of the user is known to last: its [User.Until], or [MaxVersion] for ever.
+	// In a tombstone, it is how long the ID stands for its successor, or 0 if it does not.
 	ListedUntil Version
 
 	Route string // the node that last served the session; exposed to load balancers in the cookie

@@ -58,7 +58,7 @@ func TestSessionPreservesUnknownFields(t *testing.T) {
 	}
 	changed := got.Clone()
 	changed.Stamp(13, 9)
-	if again := changed.Encode(); !bytes.HasSuffix(again, later) {
+	if again := withoutChecksum(changed.Encode()); !bytes.HasSuffix(again, later) {
 		t.Errorf("the record ends in %x, want %x", again[len(again)-len(later):], later)
 	}
 	if _, err := DecodeSession(changed.Encode()); err != nil {
@@ -67,7 +67,7 @@ func TestSessionPreservesUnknownFields(t *testing.T) {
 }
 
 func TestDecodeSessionRejectsNewerSchema(t *testing.T) {
-	encoded := sampleSession().Encode()
+	encoded := withoutChecksum(sampleSession().Encode())
 	encoded[3] = sessionSchema + 1 // the schema number follows the 3-byte array header
 	if _, err := DecodeSession(encoded); !errors.Is(err, ErrSchema) {
 		t.Errorf("error %v, want ErrSchema", err)
@@ -84,7 +84,7 @@ func TestDecodeSessionRejectsCorruptInput(t *testing.T) {
 	if _, err := DecodeSession(append(encoded, 0xc0)); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("DecodeSession(trailing byte) = %v, want ErrCorrupt", err)
 	}
-	deep := append([]byte{0xdc, 0x00, sessionFields + 1}, encoded[3:]...)
+	deep := append([]byte{0xdc, 0x00, sessionFields + sessionAppended + 1}, withoutChecksum(encoded)[3:]...)
 	deep = append(deep, bytes.Repeat([]byte{0x91}, 1<<20)...)
 	if _, err := DecodeSession(deep); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("DecodeSession(a million nested arrays) = %v, want ErrCorrupt", err)
@@ -94,7 +94,7 @@ func TestDecodeSessionRejectsCorruptInput(t *testing.T) {
 func TestDecodeSessionDoesNotAllocateCorruptLength(t *testing.T) {
 	whole := sampleSession()
 	whole.Attributes = Attributes{}.With(map[string]Attribute{"x": {Data: []byte("data")}}, nil)
-	head, _, _ := bytes.Cut(whole.Encode(), []byte("\xc4\x04data"))
+	head, _, _ := bytes.Cut(withoutChecksum(whole.Encode()), []byte("\xc4\x04data"))
 	claim := []byte{0xc6, 0xff, 0xff, 0xff, 0xf0} // a byte string header claiming almost 4 GiB
 	corrupt := append(head, claim...)
 
@@ -181,7 +181,7 @@ func TestUserRoundTrip(t *testing.T) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 	want.newer = &NewerElements{1, []byte{0xa1, 'x'}}
-	if got, err = DecodeUser(want.Encode()); err != nil || !bytes.HasSuffix(got.Clone().Encode(), want.newer.encoded) {
+	if got, err = DecodeUser(want.Encode()); err != nil || !reflect.DeepEqual(got.Clone(), want) {
 		t.Errorf("an element of a later release is lost: %v", err)
 	}
 }

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -80,7 +82,9 @@ func TestStoreCheckDoesNotCallNewerFormatCorrupt(t *testing.T) {
 	}
 	defer s.Close()
 	newer := (&proto.Document{ID: "a"}).Encode()
-	newer[1]++ // the schema, which is the first element of the record's array
+	newer[5]++ // the schema, which is the first element of the record's array
+	body := newer[:len(newer)-crc32.Size]
+	newer = binary.BigEndian.AppendUint32(body, crc32.Checksum(body, crc32.MakeTable(crc32.Castagnoli)))
 	key := proto.NewKey("default", proto.KindDocument, "a")
 	if _, err := s.Put(t.Context(), key, newer, store.PutOptions{TTL: store.Forever}); err != nil {
 		t.Fatal(err)

@@ -2,6 +2,9 @@ package document
 
 import (
 	"bytes"
+	"encoding/binary"
+	"hash/crc32"
+	"slices"
 	"testing"
 	"time"
 
@@ -26,15 +29,19 @@ func TestFieldOfNewerReleaseEndsWithItsDocument(t *testing.T) {
 				key := n.all[0].key("a")
 				old := proto.Document{ID: "a", Body: []byte("old"), Expires: time.Now().Add(time.Minute)}
 				old.Stamp(proto.VersionAt(time.Now()), 9)
-				encoded := append(old.Encode(), field...)
-				encoded[0]++ // the length of the record's array
+				encoded := old.Encode()
+				checksum := len(encoded) - 6
+				encoded = slices.Concat(encoded[:checksum], []byte(field), encoded[checksum:][:2])
+				encoded[4]++ // the length of the record's array
+				encoded = binary.BigEndian.AppendUint32(encoded,
+					crc32.Checksum(encoded, crc32.MakeTable(crc32.Castagnoli)))
 				if _, err := n.store.Put(t.Context(), key, encoded, store.PutOptions{TTL: store.Forever}); err != nil {
 					t.Fatal(err)
 				}
 				time.Sleep(c.age)
 				n.set(0, c.body)
 				stored, err := n.store.Get(t.Context(), key)
-				if got := bytes.HasSuffix(stored.Value, []byte(field)); err != nil || got != c.want {
+				if got := bytes.Contains(stored.Value, []byte(field)); err != nil || got != c.want {
 					t.Errorf("the record has the field: %t, %v; want %t", got, err, c.want)
 				}
 			})
