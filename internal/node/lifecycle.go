@@ -210,7 +210,11 @@ func (n *Node) watchStore(ctx context.Context) {
 // warmUp fills the near cache once the peers are known, and then closes n.warm.
 func (n *Node) warmUp(ctx context.Context) {
 	defer close(n.warm)
-	if n.replicates() && await(ctx, n.cluster.SeedsTried()) && await(ctx, n.discovery.tried) {
+	if !await(ctx, n.cluster.SeedsTried()) || !await(ctx, n.discovery.tried) {
+		return
+	}
+	n.copyJournal(ctx) // first, so that the cache gets no session that has been logged out
+	if n.replicates() {
 		n.warmer().run(ctx)
 	}
 }

@@ -163,6 +163,7 @@ func (n *Node) registerHandlers(mux *cluster.Mux) {
 	n.parts.Timeline.Register(mux)
 	n.settings.Register(mux)
 	cluster.Handle(mux, hotKeysMethod, n.warmer().serveHotKeys)
+	cluster.Handle(mux, journalMethod, n.serveJournal)
 	cluster.Handle(mux, storeReportMethod, n.storeReport)
 }
 

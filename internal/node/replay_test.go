@@ -115,6 +115,28 @@ func TestNodesKeepLogoutBeforeTheyDetectTheRollback(t *testing.T) {
 	})
 }
 
+// Each node restarts in turn, so the last one has the logout only from a copy of a copy.
+func TestRestartedNodesKeepLogoutBeforeTheyDetectTheRollback(t *testing.T) {
+	forEachLogout(t, func(r *rig, kind logouts.Kind) {
+		n1, n2 := r.nodes[0], r.nodes[1]
+		ann, bob := logouts.LogIn(r.t, n1.sessions(), "ann"), logouts.LogIn(r.t, n1.sessions(), "bob")
+		promote := r.lag()
+		kind.End(r.t, n1.sessions(), ann)
+		time.Sleep(time.Second)
+		for _, n := range []*machine{n2, n1} {
+			n.leave()
+			n.start()
+			r.awaitWhole(time.Minute)
+		}
+		promote()
+		for _, n := range []*machine{n2, n1} {
+			n.running().records.Reset()
+			n.wantLoggedIn(ann, false)
+			n.wantLoggedIn(bob, kind.Name != logouts.Everyone.Name)
+		}
+	})
+}
+
 // The rollback is too short to reach a marker, and the driver reports no failover.
 func TestRequestForRevivedSessionRevealsRollback(t *testing.T) {
 	t.Parallel()

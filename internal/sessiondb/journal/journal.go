@@ -1,7 +1,7 @@
 // Package journal remembers a cluster's recent logouts, so that a node can repeat those that its store loses.
 //
-// Each node keeps its own logouts and those that its peers announce, in memory. The journal does no I/O: it only says
-// whether a record from the store shows a login that has ended.
+// Each node keeps its own logouts and those that its peers announce, in memory, and starts with a copy of a peer's
+// journal. The journal does no I/O: it only says whether a record from the store shows a login that has ended.
 package journal
 
 import (
@@ -93,10 +93,15 @@ func (j *Journal) Add(logout proto.Logout) {
 	added := j.now().UnixMilli()
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	j.add(logout, j.age, added)
+}
+
+// add appends an entry, unless the journal has its logout.
+func (j *Journal) add(logout proto.Logout, age time.Duration, added int64) {
 	switch logout.Key.Kind {
 	case proto.KindEpoch:
 		if logout.At > j.Epoch(logout.Key.Tenant) {
-			j.epochs.Store(logout.Key.Tenant, entry{logout, j.age, added})
+			j.epochs.Store(logout.Key.Tenant, entry{logout, age, added})
 			j.hasEpochs.Store(true)
 		}
 		return
@@ -112,7 +117,7 @@ func (j *Journal) Add(logout proto.Logout) {
 	default:
 		return
 	}
-	j.entries = append(j.entries, entry{logout, j.age, added})
+	j.entries = append(j.entries, entry{logout, age, added})
 	if len(j.entries) > j.limit {
 		j.dropOldest(true)
 	}
