@@ -29,8 +29,9 @@ import (
 type Config struct {
 	// Application names your program, such as "shop". Programs on one store share their sessions and users only if they
 	// have the same name, so that a wiki's admin is not the shop's. It is required if Store is set, except to memory:.
-	// Otherwise it is "default", a name that also has the sessions for which nobody has named an application. Changing
-	// the name logs everyone out. Documents and caches do not depend on it.
+	// It is also required if another program without a name has started in the same directory. Otherwise it is
+	// "default", a name that also has the sessions for which nobody has named an application. Changing the name logs
+	// everyone out. Documents and caches do not depend on it.
 	Application string
 
 	// Store is the store URL. Use sqlite:PATH for programs on a single host and memory: for tests. For multiple hosts,

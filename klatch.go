@@ -66,6 +66,11 @@ func Open(config Config) (*Node, error) {
 	if err != nil {
 		return nil, fmt.Errorf("klatch: %w", err)
 	}
+	if dir, _ := settings.StoreDir(); dir != "" && config.Application == "" {
+		if err := claimDefaultStore(dir, programNames()); err != nil {
+			return nil, fmt.Errorf("klatch: %w", err)
+		}
+	}
 	return startNode(&config, settings)
 }
 
