@@ -119,3 +119,24 @@ func TestCommandsActOnAllApplicationsUnlessGivenOne(t *testing.T) {
 		}
 	}
 }
+
+func TestSessionListAsksWhichApplicationsUserIsMeant(t *testing.T) {
+	_, admin := openAdmin(t)
+	for _, application := range []string{"shop", "wiki"} {
+		r, _ := http.NewRequest(http.MethodPost, "http://"+admin+"/v1/sessions", strings.NewReader(`{"user":"2"}`))
+		r.Header.Set("Klatch-Application", application)
+		response, err := http.DefaultClient.Do(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		response.Body.Close()
+	}
+	got, err := run(t, "session", "list", "--user", "2", "-o", "json", "--admin", admin)
+	if want := `["shop" "wiki"]`; got != "" || !strings.Contains(fmt.Sprint(err), want) {
+		t.Errorf("without --application: got %q, %v, want only an error with %s", got, err, want)
+	}
+	got, err = run(t, "session", "list", "--user", "2", "--application", "shop", "--admin", admin)
+	if err != nil || !strings.Contains(got, "shop") || strings.Contains(got, "wiki") {
+		t.Errorf("with --application shop: got %q, %v, want only the shop's session", got, err)
+	}
+}

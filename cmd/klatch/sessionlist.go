@@ -5,7 +5,9 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,6 +16,7 @@ import (
 	"klatch/internal/cli"
 	"klatch/internal/clock"
 	"klatch/internal/platform/terminal"
+	"klatch/internal/sessiondb/rules"
 )
 
 // sessionFilters maps the flags of klatch session list to query parameters.
@@ -28,8 +31,9 @@ func newSessionList() *cobra.Command {
 		Short: "List live sessions by ID, without their attributes",
 		Long: `List live sessions by ID, without their attributes.
 
-An ID works with the other session commands, but cannot be used to log in. --user reads only that user's sessions.
-The other filters may have to page through all sessions. To see who is logged in, use klatch user list.`,
+An ID works with the other session commands, but cannot be used to log in. --user reads only that user's sessions, and
+needs --application if several applications have such a user. The other filters may have to page through all sessions.
+To see who is logged in, use klatch user list.`,
 		Example: "  klatch session list --user ann\n  klatch session list --min-age 24h --min-bytes 10000 -o json",
 		Args:    cli.NoArguments,
 	}
@@ -46,6 +50,11 @@ The other filters may have to page through all sessions. To see who is logged in
 				query.Set(parameter, flag.Value.String())
 			}
 		}
+		if *user != "" && !cmd.Flags().Changed("application") {
+			if err := checkOneApplication(ctx, &client, *user); err != nil {
+				return err
+			}
+		}
 		if err := list.read(ctx, &client, query); err != nil {
 			return err
 		}
@@ -57,6 +66,24 @@ The other filters may have to page through all sessions. To see who is logged in
 		}
 		return nil
 	})
+}
+
+// checkOneApplication fails if several applications have a user of this name. Those may be different people, and an
+// export of one person's data must not have the sessions of another.
+func checkOneApplication(ctx context.Context, client *cli.Client, user string) error {
+	var found struct{ Sessions []admin.Session }
+	if _, err := client.Get(ctx, "/v1/users/"+url.PathEscape(user)+"/sessions", &found); err != nil {
+		return err
+	}
+	applications := map[string]bool{}
+	for _, s := range found.Sessions {
+		applications[cmp.Or(s.Application, rules.Default().Name())] = true
+	}
+	if len(applications) < 2 {
+		return nil
+	}
+	return cli.Usagef("the applications %q each have a user %q, who may be different people; "+
+		"choose one with --application", slices.Sorted(maps.Keys(applications)), user)
 }
 
 func writeSessions(w io.Writer, sessions []admin.Session) {
