@@ -101,9 +101,10 @@ var uses = map[string]use{
 		return errorOf(f.sessions.UpdateLocked(f.ctx, f.id, session.LoadOptions{},
 			func(_ context.Context, s *session.Session) error { return f.setAll(s) }))
 	},
-	"Manager.Delete":     func(f *fixture) error { return f.sessions.Delete(f.ctx, f.id) },
-	"Manager.Devices":    func(f *fixture) error { return errorOf(f.sessions.Devices(f.ctx, "ann")) },
-	"Manager.LogoutUser": func(f *fixture) error { return f.sessions.LogoutUser(f.ctx, "ann") },
+	"Manager.Delete":       func(f *fixture) error { return f.sessions.Delete(f.ctx, f.id) },
+	"Manager.Devices":      func(f *fixture) error { return errorOf(f.sessions.Devices(f.ctx, "ann")) },
+	"Manager.LogoutUser":   func(f *fixture) error { return f.sessions.LogoutUser(f.ctx, "ann") },
+	"Manager.LogoutUserIn": func(f *fixture) error { return f.sessions.LogoutUserIn(f.ctx, "ann", "shop") },
 	"Manager.List": func(f *fixture) error {
 		return f.sessions.List(f.ctx, func(*session.Session) error { return nil })
 	},

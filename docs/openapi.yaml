@@ -417,6 +417,10 @@ paths:
         Costs one write regardless of the number of sessions. Later logins are unaffected. Of the web requests that have
         read one of the sessions, only the one whose proof comes with this call can log in as the user again.
       parameters:
+        - name: also
+          in: query
+          description: Other applications in which to revoke the user's sessions too. Each costs one more write.
+          schema: { type: array, maxItems: 64, items: { type: string } }
         - $ref: "#/components/parameters/Proof"
         - $ref: "#/components/parameters/Confirm"
         - $ref: "#/components/parameters/IdempotencyKey"
@@ -2236,6 +2240,9 @@ components:
         listener: { type: string }
         idleSeconds: { type: integer, description: The idle timeout; 0 means never. }
         previous: { $ref: "#/components/schemas/Version", description: The version that a save was applied to. }
+        forwardedTo:
+          type: string
+          description: After a repeated login, the ID under which lists and events have the session that `id` also names.
         replaced: { type: boolean, description: The cookie has been rotated. Do not send or delete it. }
         seen: { type: string, description: Present with `session.conflict=strict`. For a save without `snapshot`. }
         outcome: { enum: [saved, overwritten, dropped], description: What has become of a change with `snapshot`. }

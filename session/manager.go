@@ -197,6 +197,12 @@ func (m *Manager) Devices(ctx context.Context, user string) ([]Device, error) {
 // A request in flight that has loaded one of these sessions cannot log in as user again, because that would undo the
 // logout. Only the request that ctx belongs to still can, so that a user who changes her password can stay logged in.
 func (m *Manager) LogoutUser(ctx context.Context, user string) error {
+	return m.LogoutUserIn(ctx, user)
+}
+
+// LogoutUserIn is like [Manager.LogoutUser], and also ends the sessions of user in the named applications. Use it where
+// one program manages the accounts of others.
+func (m *Manager) LogoutUserIn(ctx context.Context, user string, applications ...string) error {
 	db, err := tenantsOf(m).OfContext(ctx)
 	if err != nil {
 		return err
@@ -205,7 +211,7 @@ func (m *Manager) LogoutUser(ctx context.Context, user string) error {
 	if caller := findCurrent(ctx); caller != nil {
 		proof = stateOf(caller).proof()
 	}
-	unconfirmed, err := db.Users().LogoutUserFor(ctx, user, proof)
+	unconfirmed, err := db.Users().LogoutUserIn(ctx, user, proof, applications)
 	if err != nil || len(unconfirmed) == 0 {
 		return err
 	}

@@ -289,7 +289,7 @@ func TestLoginConcurrent(t *testing.T) {
 				})
 			}
 			logins.Wait()
-			var carts int32
+			carts := map[string]bool{} // by the ID of the session, which several cookies can name
 			for _, id := range ids {
 				got, err := n.all[0].Load(t.Context(), id, sessiondb.LoadOptions{})
 				if id == "" || errors.Is(err, ErrReplaced) { // a later login has taken its place
@@ -298,13 +298,11 @@ func TestLoginConcurrent(t *testing.T) {
 				if err != nil || got.User() != "ann" {
 					t.Fatalf("Load() = %v, want a session of ann", err)
 				}
-				if got.Len() > 0 {
-					n.expectContent(got, map[string]string{"cart": "book"})
-					carts++
-				}
+				n.expectContent(got, map[string]string{"cart": "book"})
+				carts[got.ID()] = true
 			}
-			if carts != 1 {
-				t.Errorf("with locking %v, %d logins kept the cart, want 1", locking, carts)
+			if len(carts) != 1 {
+				t.Errorf("with locking %v, %d sessions have the cart, want 1", locking, len(carts))
 			}
 			n.close()
 		}

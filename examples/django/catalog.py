@@ -35,7 +35,9 @@ def save_price(id, price):
 
 def _call(method, path, body=None):
     """Try each node in turn. Return the response's body, or None if there is no such document. Raise OSError."""
-    headers = {"Content-Type": "text/plain"} | ({"Authorization": f"Bearer {_token}"} if _token else {})
+    headers = {"Content-Type": "text/plain", "Klatch-Client": "shop"}
+    if _token:
+        headers["Authorization"] = f"Bearer {_token}"
     for node in _nodes:
         try:
             with _opener.open(Request(node.rstrip("/") + path, body, headers, method=method), timeout=3) as response:

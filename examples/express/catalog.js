@@ -30,7 +30,7 @@ export async function savePrice(id, price) {
 
 const { KLATCH_NODES = "http://127.0.0.1:7070", KLATCH_TOKEN, KLATCH_TOKEN_FILE, KLATCH_CA } = process.env;
 const token = KLATCH_TOKEN || (KLATCH_TOKEN_FILE && readFileSync(KLATCH_TOKEN_FILE, "utf8").trim());
-const headers = token ? { Authorization: `Bearer ${token}` } : {};
+const headers = { "Klatch-Client": "shop", ...(token && { Authorization: `Bearer ${token}` }) };
 const ca = KLATCH_CA ? readFileSync(KLATCH_CA) : undefined;
 
 /** Tries each node in turn. Returns the body of the response, or undefined if there is no such document. */

@@ -79,6 +79,9 @@ func (g *Guard) trusts(chain []*x509.Certificate) bool {
 // everything is the admin token given to every caller while authentication is disabled.
 var everything = &Token{grants: []grant{{scope: Admin}}}
 
+// Open reports whether authentication is disabled.
+func (g *Guard) Open() bool { return g.tokens.Load() == nil }
+
 // Identify returns the caller's token, or the reason authentication failed. Without an Authorization header it uses the
 // common name of the client certificate, which the listener has already verified. Success exempts the connection from
 // the listener's limit on unauthenticated connections.

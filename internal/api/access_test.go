@@ -2,8 +2,10 @@ package api
 
 import (
 	"fmt"
+	"maps"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -118,6 +120,52 @@ func TestOperationsRequireScope(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+// A link preview sends only a URL, which may have a user and a password.
+func TestBareReadsGetOnlyTheStatusWithoutTokens(t *testing.T) {
+	a := New(Options{Topology: alone{}, Metrics: http.NotFoundHandler(), Service: &admin.Service{
+		Tenants: sites{"": {Name: "default"}, "default": {Name: "default"}},
+		Guard:   access.NewGuard(zap.NewNop()), Node: &fakeNode{}, Logger: zap.NewNop(),
+	}})
+	table := stubbed(tenantRoutes())
+	maps.Copy(table, stubbed(adminRoutes()))
+	front := a.front(nil, a.byHeader, table)
+	var open []string
+	for pattern := range table {
+		path, isRead := strings.CutPrefix(pattern, "GET ")
+		status := func(name, value string) int {
+			r := httptest.NewRequestWithContext(t.Context(), http.MethodGet,
+				strings.NewReplacer("{id}", "x", "{name}", "default").Replace("http://localhost"+path), nil)
+			r.Header.Set(name, value)
+			w := httptest.NewRecorder()
+			front.ServeHTTP(w, r)
+			return w.Code
+		}
+		if !isRead {
+			continue
+		}
+		if got := status("Klatch-Client", "curl"); got != http.StatusTeapot {
+			t.Errorf("%s with the header: status %d, want it served", pattern, got)
+		}
+		if status("Authorization", "Basic YTpi") != http.StatusForbidden {
+			open = append(open, path)
+		}
+	}
+	slices.Sort(open)
+	want := []string{
+		"/debug/pprof/{name}", "/metrics", "/v1/cluster", "/v1/cluster/timeline", "/v1/members", "/v1/overview",
+	}
+	if !slices.Equal(open, want) {
+		t.Errorf("a bare GET is served for %q, want %q", open, want)
+	}
+}
+
+func TestByteOrderMarkIsNamed(t *testing.T) {
+	got := newRig(t).expect(400, "POST", "/v1/sessions", "\ufeff{}")
+	if detail := fmt.Sprint(got.body["detail"]); !strings.Contains(detail, "byte order mark") {
+		t.Errorf("detail = %q, want it to name the byte order mark", detail)
 	}
 }
 

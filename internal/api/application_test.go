@@ -114,6 +114,24 @@ func TestRevocationRefusesOnlyItsApplicationsRequests(t *testing.T) {
 	r.expect(200, "POST", rotatePath, `{"user":"ann"}`, inWiki, wiki, reader)
 }
 
+func TestRevocationReachesTheApplicationsThatItNames(t *testing.T) {
+	r := newRig(t)
+	inAccounts, _ := r.logIn(as("accounts"))
+	_, inShop := r.logIn(shop)
+	_, inWiki := r.logIn(wiki)
+	thief, owner := r.read(inAccounts).proof(), r.read(inAccounts).proof()
+	r.expect(400, "DELETE", "/v1/users/ann/sessions?also=shop&also=", "", as("accounts"), owner)
+	if got := r.devices(shop); !slices.Equal(got, []string{inShop}) {
+		t.Errorf("the shop's sessions after a refused call = %q, want %q", got, inShop)
+	}
+	r.expect(204, "DELETE", "/v1/users/ann/sessions?also=shop", "", as("accounts"), owner)
+	if got := r.devices(); !slices.Equal(got, []string{inWiki}) {
+		t.Errorf("the remaining sessions = %q, want only the wiki's, %q", got, inWiki)
+	}
+	r.expectProblem(409, "session-logged-out", "POST", rotatePath, `{"user":"ann"}`, inAccounts, as("accounts"), thief)
+	r.expect(200, "POST", rotatePath, `{"user":"ann"}`, inAccounts, as("accounts"), owner)
+}
+
 // Callers log in, rotate and revoke at random. The empty name is an operator's, or that of a client of 0.3.0.
 func TestApplicationsAgreeWithAModel(t *testing.T) {
 	testkit.Exhaustive(t)

@@ -95,6 +95,7 @@ func TestAuditCoversNewRoutesBeforeTheyRespond(t *testing.T) {
 		return c.noContent()
 	})}
 	request := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/v1/export", nil)
+	request.Header.Set("Klatch-Client", "test")
 	r.api.Admin(nil).ServeHTTP(httptest.NewRecorder(), request)
 	if loggedBefore != 1 || logs.Len() != 1 {
 		t.Errorf("logged %v, and %d of them before the handler ran, want one line before", logs.All(), loggedBefore)

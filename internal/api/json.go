@@ -105,6 +105,9 @@ func (c Call) readLimitedJSON(v any, limit int) error {
 
 // parseJSON decodes a request body into v.
 func (c Call) parseJSON(body []byte, v any) error {
+	if bytes.HasPrefix(body, []byte("\ufeff")) {
+		return problem.BadRequest("The body starts with a byte order mark, which JSON forbids. Send UTF-8 without one.")
+	}
 	if first := bytes.TrimSpace(body); len(first) > 0 && first[0] != '{' {
 		return problem.BadRequest("The body must be a JSON object.")
 	}

@@ -162,6 +162,7 @@ func send(t *testing.T, client *http.Client, method, url, body string) (status i
 	if err != nil {
 		t.Fatal(err)
 	}
+	request.Header.Set("Klatch-Client", "test")
 	response, err := client.Do(request)
 	if err != nil {
 		t.Fatal(err)

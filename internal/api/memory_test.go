@@ -203,10 +203,7 @@ func TestUnreadResponseReleasesItsMemory(t *testing.T) {
 		r := newLargeRig(t)
 		r.api.Buffers = budget.New(4 << 20)
 		r.expect(http.StatusCreated, http.MethodPut, "/v1/documents/a", strings.Repeat("x", 1<<20))
-		response, err := r.server.Client().Get(r.server.URL + "/v1/documents/a")
-		if err != nil {
-			t.Fatal(err)
-		}
+		response := r.open("/v1/documents/a")
 		defer response.Body.Close()
 		for _, want := range []int64{1 << 20, 0} {
 			time.Sleep(responseTimeout * 2 / 3)

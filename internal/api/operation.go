@@ -12,6 +12,7 @@ import (
 
 	"klatch/internal/access"
 	"klatch/internal/admin"
+	"klatch/internal/http/inbound"
 	"klatch/internal/http/problem"
 	"klatch/internal/http/traffic"
 	"klatch/internal/node"
@@ -31,6 +32,7 @@ type Operation struct {
 	unlimited  bool       // it does not count towards the tenant's limits and traffic
 	valueFree  bool       // see withoutValues
 	audited    bool       // see Routes.audited
+	bare       bool       // see allowingBareReads
 	writes     proto.Kind // if set, it is shed on arrival while the store cannot keep up with such writes
 	logout     logout
 	cacheLane  *tenant.CacheLane // if set, it counts towards those limits, and not towards those of the sessions
@@ -128,6 +130,16 @@ func (op Operation) withoutValues() Operation {
 	return op
 }
 
+// allowingBareReads declares that a read needs none of klatch's headers, even on a node without tokens. Its response
+// must have no stored data, unless the request cannot come from a URL alone; see inbound.IsDeliberate.
+func (op Operation) allowingBareReads() Operation {
+	op.bare = true
+	return op
+}
+
+// ofStatus declares a read whose response describes the nodes, and has no stored data.
+func (op Operation) ofStatus() Operation { return op.withoutValues().allowingBareReads() }
+
 // writing declares the kind of record that an operation creates or changes.
 func (op Operation) writing(kind proto.Kind) Operation {
 	op.writes = kind
@@ -206,6 +218,11 @@ func (c Call) dispatch(m methods, find finder) error {
 			c.SetHeader("Connection", "close")
 		}
 		return problem.New(http.StatusUnauthorized, "unauthorized", "The caller is unknown", "%s", unauthorized[reason])
+	}
+	if c.isRead() && !op.bare && c.api.Service.Guard.Open() && !inbound.IsDeliberate(c.Request) {
+		return problem.New(http.StatusForbidden, "bare-request", "The request needs a header",
+			`Add the header "Klatch-Client: NAME", with any name. Without tokens, a node shows no stored data to a `+
+				`bare GET, because an application on its host may fetch a URL that a visitor has supplied.`)
 	}
 	if !op.repeatable && !c.isRead() && c.Request.Header[keyHeader] != nil {
 		return problem.BadRequest("This request does not support Idempotency-Key: " +

@@ -66,10 +66,7 @@ func TestPurgeNotifiesSubscribers(t *testing.T) {
 
 func TestOriginEventsListURLs(t *testing.T) {
 	r := newRig(t)
-	response, err := r.server.Client().Get(r.server.URL + "/v1/events?topic=url:/shop/*")
-	if err != nil {
-		t.Fatal(err)
-	}
+	response := r.open("/v1/events?topic=url:/shop/*")
 	defer response.Body.Close()
 	versions := proto.NewClock(time.Now)
 	for _, path := range []string{"/other", "/shop/cart"} {

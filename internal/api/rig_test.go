@@ -173,6 +173,7 @@ func (r *rig) do(method, path, body string, headers ...string) testResponse {
 	if err != nil {
 		r.t.Fatal(err)
 	}
+	request.Header.Set("Klatch-Client", "test")
 	for _, h := range headers {
 		name, value, _ := strings.Cut(h, ": ")
 		request.Header.Add(name, value)
@@ -191,6 +192,21 @@ func (r *rig) do(method, path, body string, headers ...string) testResponse {
 	decoder.UseNumber()
 	_ = decoder.Decode(&a.body) // a.body stays empty for a non-JSON response
 	return a
+}
+
+// open sends a GET, and leaves its response unread.
+func (r *rig) open(path string) *http.Response {
+	r.t.Helper()
+	request, err := http.NewRequestWithContext(r.t.Context(), http.MethodGet, r.server.URL+path, nil)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	request.Header.Set("Klatch-Client", "test")
+	response, err := r.server.Client().Do(request)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return response
 }
 
 // expect sends a request and checks the response status.

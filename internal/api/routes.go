@@ -31,7 +31,7 @@ func tenantRoutes() Routes {
 		"DELETE /v1/remember":      ofChange(Call.forgetToken).loggingOut(always),
 
 		"GET /v1/users/{name}/sessions":    ofTenant(access.Read, Call.getDevices).withoutValues(),
-		"DELETE /v1/users/{name}/sessions": repeatable(Call.logoutUser, "confirm").loggingOut(always),
+		"DELETE /v1/users/{name}/sessions": repeatable(Call.logoutUser, "also", "confirm").loggingOut(always),
 
 		"POST /v1/listeners/{name}/claims":             ofTenant(access.Write, Call.claimEnded),
 		"DELETE /v1/listeners/{name}/claims/{receipt}": ofTenant(access.Write, Call.acknowledgeClaim),
@@ -40,7 +40,7 @@ func tenantRoutes() Routes {
 		"PUT /v1/documents/{id}":    repeatable(Call.putDocument, "ttl").writing(proto.KindDocument),
 		"DELETE /v1/documents/{id}": repeatable(Call.deleteDocument),
 
-		"GET /v1/members": ofTenant(access.Read, Call.getMembers).withoutLimits().withoutValues(),
+		"GET /v1/members": ofTenant(access.Read, Call.getMembers).withoutLimits().ofStatus(),
 
 		"POST /v1/transactions": repeatable(Call.transact).writing(proto.KindDocument),
 		"GET /v1/events":        ofTenant(access.Read, Call.getEvents, "topic").withoutValues(),
@@ -88,12 +88,12 @@ func adminRoutes() Routes {
 
 		"DELETE /v1/tenants/{name}/sessions": ofNamedTenant(admin.ManageData.Scope, Call.logoutTenant),
 
-		"GET /v1/cluster":         feature(admin.ViewCluster, Call.getCluster, anyQuery).withoutValues(),
+		"GET /v1/cluster":         feature(admin.ViewCluster, Call.getCluster, anyQuery).ofStatus(),
 		"POST /v1/cluster/join":   feature(admin.ManageMembers, Call.joinCluster, anyQuery),
 		"POST /v1/cluster/drain":  feature(admin.ManageMembers, drain, "node", "now", "wait"),
 		"POST /v1/cluster/remove": feature(admin.ManageMembers, Call.removeMember),
 
-		"GET /v1/cluster/timeline":   feature(admin.ViewCluster, getTimeline).withoutValues(),
+		"GET /v1/cluster/timeline":   feature(admin.ViewCluster, getTimeline).ofStatus(),
 		"POST /v1/cluster/log-level": feature(admin.ManageMembers, setLogLevel, "node"),
 
 		"GET /v1/caches":        feature(admin.ViewTenant, Call.getCaches).withoutValues(),
@@ -103,7 +103,7 @@ func adminRoutes() Routes {
 		"POST /v1/application-caches/inspect": feature(admin.ManageData, Call.inspectCachedKey),
 		"POST /v1/application-caches/delete":  feature(admin.ManageData, Call.deleteCachedKey),
 
-		"GET /v1/overview": feature(admin.ViewCluster, Call.getOverview, anyQuery).withoutValues(),
+		"GET /v1/overview": feature(admin.ViewCluster, Call.getOverview, anyQuery).ofStatus(),
 		"GET /v1/store":    OfNode(access.Admin, getStore).withoutValues(),
 
 		"GET /v1/keyring":          OfNode(access.Admin, Call.getKeyring).withoutValues(),
@@ -111,8 +111,8 @@ func adminRoutes() Routes {
 		"POST /v1/keyring/use":     OfNode(access.Admin, stepKeyring(keyring.Use)),
 		"POST /v1/keyring/remove":  OfNode(access.Admin, stepKeyring(keyring.Remove)),
 
-		"GET /debug/pprof/{name}": OfNode(access.Admin, Call.getProfile, anyQuery).withoutValues(),
-		"GET /metrics":            OfNode(access.Metrics, Call.getMetrics, anyQuery).withoutValues(),
+		"GET /debug/pprof/{name}": OfNode(access.Admin, Call.getProfile, anyQuery).ofStatus(),
+		"GET /metrics":            OfNode(access.Metrics, Call.getMetrics, anyQuery).ofStatus(),
 	}
 }
 

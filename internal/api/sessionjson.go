@@ -140,7 +140,10 @@ func (b sessionBody) appendMetadata(text []byte) []byte {
 	date := func(name string, t time.Time) {
 		text = append(t.UTC().AppendFormat(append(key(name), '"'), time.RFC3339Nano), '"')
 	}
-	text = gjson.AppendJSONString(append(text, `"id":`...), b.ID())
+	text = gjson.AppendJSONString(append(text, `"id":`...), b.AskedID())
+	if b.ID() != b.AskedID() {
+		field("forwardedTo", b.ID())
+	}
 	text = appendVersion(key("version"), b.Version())
 	date("created", b.Created())
 	date("loggedIn", b.LoggedIn())

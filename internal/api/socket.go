@@ -38,7 +38,7 @@ func socketRoutes(handler http.Handler, find finder) Routes {
 			},
 		})
 	}
-	return Routes{"GET /v1/socket": ofTenant(access.Read, open).withoutLimits().withoutValues()}
+	return Routes{"GET /v1/socket": ofTenant(access.Read, open).withoutLimits().ofStatus()}
 }
 
 // recheck returns [socket.Options.Recheck] for a socket that was opened for a tenant.
@@ -62,6 +62,9 @@ func (a *API) recheck(opened *Tenant, find finder) func(*http.Request) (int, boo
 func messageRoutes() Routes {
 	all := tenantRoutes()
 	delete(all, "GET /v1/events") // a message cannot stream
+	for pattern, op := range all {
+		all[pattern] = op.allowingBareReads()
+	}
 	return all
 }
 

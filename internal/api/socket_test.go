@@ -31,6 +31,7 @@ func (r socketTransport) RoundTrip(request *http.Request) (*http.Response, error
 	for name := range request.Header {
 		headers[name] = request.Header.Get(name)
 	}
+	delete(headers, "Klatch-Client") // no message is bare
 	s := sockettest.Open(r.t, r.server, nil)
 	defer s.Close()
 	s.Send(message{ID: 1, Method: request.Method, Path: request.URL.RequestURI(), Headers: headers, Body: string(body)})

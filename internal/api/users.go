@@ -34,7 +34,8 @@ func (c Call) getDevices() error {
 
 func (c Call) logoutUser() error {
 	proof := c.Request.Header.Get(proofHeader)
-	unconfirmed, err := c.sessions.Users().LogoutUserFor(c.Context(), c.Request.PathValue("name"), proof)
+	name := c.Request.PathValue("name")
+	unconfirmed, err := c.sessions.Users().LogoutUserIn(c.Context(), name, proof, c.query["also"])
 	if err != nil {
 		return err
 	}

@@ -129,6 +129,7 @@ func (c *Client) Open(
 		}
 		request.Header.Set("Authorization", "Bearer "+token)
 	}
+	request.Header.Set("Klatch-Client", "klatch")
 	if c.Tenant != "" {
 		request.Header.Set("Klatch-Tenant", c.Tenant)
 	}

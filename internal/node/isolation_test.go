@@ -52,6 +52,7 @@ func (n *Node) send(t *testing.T, listener, host, method, path, body string, hea
 	if err != nil {
 		t.Fatal(err)
 	}
+	request.Header.Set("Klatch-Client", "test")
 	request.Host = host
 	for _, header := range headers {
 		name, value, _ := strings.Cut(header, ": ")
@@ -176,6 +177,7 @@ func TestTenantEventsAreIsolated(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	request.Header.Set("Klatch-Client", "test")
 	request.Host = "b.example"
 	stream, err := http.DefaultClient.Do(request)
 	if err != nil {
@@ -229,6 +231,7 @@ func TestTenantRemovalDisconnectsSubscribers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	request.Header.Set("Klatch-Client", "test")
 	request.Host = "a.example"
 	stream, err := http.DefaultClient.Do(request)
 	if err != nil {

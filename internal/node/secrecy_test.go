@@ -113,6 +113,7 @@ func (s *suspect) follow(n *Node, topics string) {
 	if err != nil {
 		s.t.Fatal(err)
 	}
+	request.Header.Set("Klatch-Client", "test")
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		s.t.Fatal(err)

@@ -21,23 +21,39 @@ func (m *Manager) For(a rules.Application) *Manager {
 // Application returns the argument of [Manager.For].
 func (m *Manager) Application() rules.Application { return m.application }
 
-// fetchFor is like fetch, but returns ErrNotFound for a record that the application does not see. The IDs that replace
-// an ID belong to the same application, so only the start of a chain needs this check.
+// fetchFor is like fetch for a request, but returns ErrNotFound for a record that the application does not see. The IDs
+// that replace an ID belong to the same application, so only the start of a chain needs this check.
+//
+// It follows forwards; see rules/forward.go. origin is the ID of the session that the request has read before, if any.
 func (t *sessionTable) fetchFor(
-	ctx context.Context, a rules.Application, key proto.Key, want record.Want,
+	ctx context.Context, a rules.Application, key proto.Key, origin string, want record.Want,
 ) (*storedRevision, error) {
 	entry, err := t.fetch(ctx, key, want)
-	if err == nil && !a.Sees(entry.Value.Session) {
+	switch {
+	case err != nil:
+		return nil, err
+	case !a.Sees(entry.Value.Session):
 		return nil, rules.ErrNotFound
+	case !entry.Value.Forwards(origin):
+		return entry, nil
 	}
-	return entry, err
+	target, err := t.fetchFor(ctx, a, entry.Value.SuccessorKey(), origin, want)
+	if err != nil {
+		return nil, err
+	}
+	if p, due := t.rules().KeepForward(forRules(entry), target.Value); due {
+		t.touches.writers.try(touchTimeout, func(ctx context.Context) {
+			_, _ = t.commit(ctx, Latest, p, false) // on failure, the next request tries again
+		})
+	}
+	return target, nil
 }
 
-// readChain is like [sessionTable.readChain] for an ID of the manager's application.
-func (m *Manager) readChain(ctx context.Context, id string, level Level) (rules.Fetched, error) {
-	read, err := m.sessions.readChain(ctx, m.key(id), level)
-	if err == nil && !m.application.Sees(read.Chain[0].Value.Session) {
-		return rules.Fetched{}, rules.ErrNotFound
+// readChain is like [sessionTable.readChain] for an ID of the manager's application. origin is as for fetchFor.
+func (m *Manager) readChain(ctx context.Context, id, origin string, level Level) (rules.Fetched, error) {
+	entry, err := m.sessions.fetchFor(ctx, m.application, m.key(id), origin, m.sessions.want(level))
+	if err != nil {
+		return rules.Fetched{}, err
 	}
-	return read, err
+	return m.sessions.chainFrom(ctx, entry, level)
 }

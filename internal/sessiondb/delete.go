@@ -55,7 +55,7 @@ func (m *Manager) delete(ctx context.Context, id string, d rules.Deletion) (Dele
 	barrier := store.NewBarrier(m.records.Store)
 	p, _, err := m.sessions.run(ctx,
 		func(level Level) (rules.Fetched, error) {
-			read, err := m.readChain(ctx, id, level)
+			read, err := m.readChain(ctx, id, "", level)
 			if err != nil {
 				return read, err
 			}

@@ -74,7 +74,7 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 	now := m.records.Now()
 	began := cmp.Or(opts.Began, m.Begin(now))
 	want := record.Want{Level: opts.Level, After: opts.After, Arrived: now}
-	entry, err := m.sessions.fetchFor(ctx, m.application, key, want)
+	entry, err := m.sessions.fetchFor(ctx, m.application, key, rules.ParseOrigin(opts.Proof).ID, want)
 	if err != nil {
 		return nil, err
 	}
@@ -102,6 +102,7 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 	}
 	m.sessions.touches.note(entry, opts.use(), now)
 	s.view = rules.NewView(forRules(entry))
+	s.view.Asked = id
 	s.view.Access = access
 	if !live || late {
 		s.Hide()

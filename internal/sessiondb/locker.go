@@ -143,9 +143,13 @@ func (k Locker) AcquireCookie(ctx context.Context, token Token, began proto.Vers
 func (k Locker) lockedView(
 	ctx context.Context, id string, locked *storedRevision, opts LeaseOptions,
 ) (_ *Session, err error) {
-	if locked.Value.Key.ID != id { // a write has followed a rotation
-		if locked, err = k.sessions.read(ctx, k.key(id), Latest); err != nil {
+	if locked.Value.Key.ID != id { // the request was forwarded, or a write has followed a rotation
+		origin := rules.ParseOrigin(opts.Proof).ID
+		if locked, err = k.sessions.fetchFor(ctx, k.application, k.key(id), origin, k.sessions.want(Latest)); err != nil {
 			return nil, err
+		}
+		if locked.Value.IsTombstone() {
+			return nil, rules.ErrNotFound
 		}
 	}
 	if !opts.Lazy {
@@ -154,6 +158,7 @@ func (k Locker) lockedView(
 		}
 	}
 	s := view(locked)
+	s.view.Asked = id
 	s.view.Access = rules.AccessTo(locked.Value, 0, opts.Proof)
 	s.view.SetOrigin(opts.Proof, rand.Uint64())
 	return s, nil

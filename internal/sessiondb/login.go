@@ -230,7 +230,7 @@ func (m *Manager) readForTransition(
 	case base != nil && level != Latest:
 		read, err = m.sessions.reread(ctx, base, level)
 	default:
-		read, err = m.readChain(ctx, t.OldID(), Latest)
+		read, err = m.readChain(ctx, t.OldID(), t.View.Origin.ID, Latest)
 	}
 	if err != nil && !errors.Is(err, rules.ErrNotFound) {
 		return read, err

@@ -121,7 +121,7 @@ func (m *Manager) UseToken(ctx context.Context, id, proof string, token Secret) 
 
 // loggedIn returns the live record of a session that has a user, and to which the request may save.
 func (m *Manager) loggedIn(ctx context.Context, id, proof string, level Level) (*storedRevision, error) {
-	read, err := m.readChain(ctx, id, level)
+	read, err := m.readChain(ctx, id, rules.ParseOrigin(proof).ID, level)
 	if err != nil {
 		return nil, goneIfNotFound(err)
 	}

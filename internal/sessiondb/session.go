@@ -2,6 +2,7 @@ package sessiondb
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"io"
 	"iter"
@@ -166,6 +167,13 @@ func (s *Session) ID() string {
 	return s.view.ID
 }
 
+// AskedID returns the ID by which the session was loaded. It differs from ID after a forward; see rules/forward.go.
+func (s *Session) AskedID() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return cmp.Or(s.view.Asked, s.view.ID)
+}
+
 // Format prints the ID for every verb, to keep the secret out of logs.
 func (s *Session) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, s.ID()) }
 
@@ -175,7 +183,7 @@ func (s *Session) Authenticate(presented Secret) bool {
 	id := presented.ID()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if id != s.view.ID {
+	if id != s.view.ID && id != s.view.Asked {
 		return false
 	}
 	s.view.Secret = presented

@@ -127,7 +127,7 @@ func (k Locker) awaitHead(
 func (k Locker) lockable(ctx context.Context, id string, level Level, opts LeaseOptions) (*storedRevision, error) {
 	now := k.records.Now()
 	want := record.Want{Level: level, After: opts.After, Arrived: now}
-	entry, err := k.sessions.fetchFor(ctx, k.application, k.key(id), want)
+	entry, err := k.sessions.fetchFor(ctx, k.application, k.key(id), rules.ParseOrigin(opts.Proof).ID, want)
 	if err != nil {
 		return nil, err
 	}
@@ -269,7 +269,7 @@ func (k Locker) changeLease(
 ) error {
 	ctx = monitor.WithLane(ctx, monitor.ReleaseLane)
 	return record.Retry(ctx, func(level record.Level) error {
-		entry, err := k.sessions.fetchFor(ctx, k.application, key, k.sessions.want(level))
+		entry, err := k.sessions.fetchFor(ctx, k.application, key, "", k.sessions.want(level))
 		if err != nil {
 			return err
 		}

@@ -272,6 +272,11 @@ func (t *sessionTable) readChain(ctx context.Context, key proto.Key, level Level
 	if err != nil {
 		return rules.Fetched{}, err
 	}
+	return t.chainFrom(ctx, entry, level)
+}
+
+// chainFrom is like readChain for an entry that has been read at level.
+func (t *sessionTable) chainFrom(ctx context.Context, entry *storedRevision, level Level) (rules.Fetched, error) {
 	records, err := t.follow(ctx, entry, level)
 	return rules.Fetched{Chain: records, Current: level == Latest || entry.Value.IsTombstone()}, err
 }

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"time"
 
+	"klatch/internal/sessiondb/rules"
 	"klatch/proto"
 )
 
@@ -52,9 +53,6 @@ func PastedValue(cookie string) string {
 	return strings.TrimPrefix(strings.TrimPrefix(value, "s%3A"), "s:")
 }
 
-// maxCookieAge is the cap that browsers put on a cookie's lifetime.
-const maxCookieAge = 400 * 24 * time.Hour
-
 // MaxAge returns the cookie's Max-Age in seconds, or zero for a non-persistent cookie. It is derived from the absolute
 // timeout only, because requests reset the idle timeout without reissuing the cookie.
 func (s *Session) MaxAge(now time.Time) int {
@@ -63,7 +61,7 @@ func (s *Session) MaxAge(now time.Time) int {
 	if !s.remember {
 		return 0
 	}
-	age := maxCookieAge
+	age := rules.MaxCookieAge
 	if absolute := s.view.Record.Absolute; absolute > 0 {
 		age = min(age, s.view.Record.LoggedIn().Add(absolute).Sub(now))
 	}

@@ -3,6 +3,7 @@ package sessiondb
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -127,6 +128,37 @@ func (u UserIndex) LogoutUserFor(ctx context.Context, name, proof string) (uncon
 	u.clearLater(name, ended)
 	revoked := proto.Invalidate{Key: u.key(name), Version: version, Dead: version == 0}
 	return u.users.records.Confirm(ctx, revoked), nil
+}
+
+// LogoutUserIn is like LogoutUserFor, and also revokes the user's sessions in the other applications. That takes a write
+// for each. It returns ErrInvalid, and revokes nothing, if one of their names is invalid.
+func (u UserIndex) LogoutUserIn(
+	ctx context.Context, name, proof string, others []string,
+) (unconfirmed []string, err error) {
+	if len(others) > rules.MaxRevocations {
+		return nil, fmt.Errorf("%w: %d applications, at most %d are allowed",
+			rules.ErrInvalid, len(others), rules.MaxRevocations)
+	}
+	var indexes []UserIndex
+	for _, other := range others {
+		index := u
+		if index.application, err = rules.NewApplication(other); err != nil {
+			return nil, err
+		}
+		if other != u.application.Name() {
+			indexes = append(indexes, index)
+		}
+	}
+	// The caller's own application comes last, because only the latest revocation can let the caller log in again.
+	for _, index := range append(indexes, u) {
+		nodes, err := index.LogoutUserFor(ctx, name, proof)
+		if err != nil {
+			return nil, err
+		}
+		unconfirmed = append(unconfirmed, nodes...)
+	}
+	slices.Sort(unconfirmed)
+	return slices.Compact(unconfirmed), nil
 }
 
 // clearLater ends revoked sessions in the background by reading them, which publishes their events. It is best effort.

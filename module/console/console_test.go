@@ -214,6 +214,7 @@ func (b *browser) send(method, path string, form url.Values, headers ...string) 
 	if err != nil {
 		b.t.Fatal(err)
 	}
+	r.Header.Set("Sec-Fetch-Site", "same-origin")
 	r.Header.Set("Accept", "text/html,application/xhtml+xml,*/*;q=0.8")
 	if form != nil {
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
@@ -326,6 +327,7 @@ func TestLivePageWithoutChangesGetsHeartbeats(t *testing.T) {
 		defer cancel()
 		r := httptest.NewRequestWithContext(ctx, http.MethodGet, "http://localhost/site", nil)
 		r.Header.Set("Accept", "text/event-stream")
+		r.Header.Set("Sec-Fetch-Site", "same-origin")
 		w := httptest.NewRecorder()
 		c.Handler("admin", http.NotFoundHandler()).ServeHTTP(w, r)
 		if got := strings.Count(w.Body.String(), "event: heartbeat\ndata: "); got < 3 {
@@ -383,7 +385,7 @@ func TestConsoleRejectsCrossSiteRequests(t *testing.T) {
 	b := open(t, server)
 	for _, header := range []string{"Sec-Fetch-Site: cross-site", "Sec-Fetch-Site: same-site",
 		"Origin: http://evil.example"} {
-		response, _ := b.send(http.MethodPost, "/nodes/drain?node=n2", url.Values{}, header)
+		response, _ := b.send(http.MethodPost, "/nodes/drain?node=n2", url.Values{}, "Sec-Fetch-Site: ", header)
 		if response.StatusCode != http.StatusForbidden || len(f.drained) != 0 {
 			t.Errorf("POST with %s = %s, want 403 and no drain", header, response.Status)
 		}
@@ -428,6 +430,22 @@ func TestSessionsPageEndsUserSessions(t *testing.T) {
 	}
 	b.send(http.MethodPost, "/sessions/end?user=ann", url.Values{})
 	b.expect("/sessions?user=ann", "No sessions match.")
+}
+
+func TestBareRequestSeesNoSessionUntilAClick(t *testing.T) {
+	f, server, _ := start(t, "")
+	if _, err := f.sessions.Create(t.Context(), sessiondb.Draft{User: "ann", Label: "phone"}); err != nil {
+		t.Fatal(err)
+	}
+	const bare = "Sec-Fetch-Site: "
+	b := open(t, server)
+	if _, body := b.send(http.MethodGet, "/sessions?user=ann", nil, bare); strings.Contains(body, "phone") {
+		t.Errorf("a bare GET shows the session: %s", body)
+	}
+	form := url.Values{"to": {"/sessions?user=ann"}}
+	if _, body := b.send(http.MethodPost, loginPath, form, bare); !strings.Contains(body, "phone") {
+		t.Errorf("after the click, the page lacks the session: %s", body)
+	}
 }
 
 func TestModuleAddsPageAndAction(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 	"klatch/internal/access"
 	"klatch/internal/admin"
 	"klatch/internal/admin/page"
+	"klatch/internal/http/inbound"
 	"klatch/internal/listener/preauth"
 	"klatch/proto"
 )
@@ -135,12 +136,23 @@ func (r *request) identify() bool {
 // with wraps serve in a permission check. Unauthenticated visitors are sent to the login page.
 func (c *console) with(need admin.Permission, host page.HostFunc, serve func(request)) http.Handler {
 	return c.handle(func(r request) {
-		if r.identify() {
+		if r.identify() && (need == admin.ViewCluster || !r.isBare()) {
 			r.authorize(need, host, serve)
 		} else {
 			r.askForLogin()
 		}
 	})
+}
+
+// isBare reports whether the request may be that of an application which fetches a visitor's URL, on a node without
+// tokens; see inbound.IsDeliberate. Browsers send Sec-Fetch-Site to loopback addresses. Elsewhere, one click logs in.
+func (r request) isBare() bool {
+	isMarked := r.http.Header.Get("Sec-Fetch-Site") != "" || inbound.IsDeliberate(r.http)
+	if isMarked || r.http.Method == http.MethodPost || !r.console.host.Admin.Guard.Open() {
+		return false
+	}
+	cookie, err := r.http.Cookie(r.console.cookieName())
+	return err != nil || r.console.logins.use(cookie.Value, time.Now()) == nil
 }
 
 // askForLogin responds to a visitor who has not logged in, or whose login has ended.
@@ -172,7 +184,10 @@ func (r request) redirectToLogin(to, loginError string) {
 func (r request) showLogin() {
 	query := r.http.URL.Query()
 	refusal := loginErrors[query.Get("error")]
-	form := struct{ To, Error string }{query.Get("to"), refusal.Text}
+	form := struct {
+		To, Error string
+		Open      bool
+	}{query.Get("to"), refusal.Text, r.console.host.Admin.Guard.Open()}
 	r.write(cmp.Or(refusal.Status, http.StatusOK), "login", frame{Title: "Log in", Data: form})
 }
 

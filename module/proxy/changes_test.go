@@ -153,6 +153,7 @@ func TestChangeFeedIsPerTenant(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	request.Header.Set("Klatch-Client", "test")
 	request.Host = "a.example"
 	events, err := http.DefaultClient.Do(request)
 	if err != nil {

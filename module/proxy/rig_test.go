@@ -129,6 +129,7 @@ func (n *testNode) send(t *testing.T, listener, host, method, path, body string,
 	if err != nil {
 		t.Fatal(err)
 	}
+	request.Header.Set("Klatch-Client", "test")
 	request.Host = host
 	for _, header := range headers {
 		name, value, _ := strings.Cut(header, ": ")

@@ -18,6 +18,7 @@ func TestAuditCoversEveryReadOfValues(t *testing.T) {
 	send := func(method, target, body string) *httptest.ResponseRecorder {
 		r := httptest.NewRequestWithContext(t.Context(), method, "http://localhost"+target, strings.NewReader(body))
 		r.Header = header.Clone()
+		r.Header.Set("Klatch-Client", "test")
 		w := httptest.NewRecorder()
 		o.servers[0].admin().ServeHTTP(w, r)
 		return w

@@ -89,6 +89,7 @@ func (o *operator) send(request string, status int, accept string) *httptest.Res
 	r := httptest.NewRequestWithContext(o.t.Context(), parts[0], "http://localhost"+parts[1], form)
 	o.requests++ // repeated refusals of one address are delayed
 	r.RemoteAddr, r.Header = fmt.Sprintf("127.0.0.%d:1", o.requests%254+1), o.header.Clone()
+	r.Header.Set("Klatch-Client", "test")
 	if r.Header.Set("Accept", accept); accept == "text/html" {
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	}
@@ -204,6 +205,7 @@ func auditDocuments(o *operator) {
 	send := func(status int, method, target, body string) {
 		o.t.Helper()
 		r := httptest.NewRequestWithContext(o.t.Context(), method, "http://localhost"+target, strings.NewReader(body))
+		r.Header.Set("Klatch-Client", "test")
 		w := httptest.NewRecorder()
 		o.servers[0].admin().ServeHTTP(w, r)
 		if w.Code != status {

@@ -155,6 +155,7 @@ func TestRouteGrowth(t *testing.T) {
 func (s routeSample) expand(ctx context.Context, id string, n int) *http.Request {
 	parts := strings.Split(strings.ReplaceAll(growth.Expand(s.request, "", n), "=ID", "="+id)+" ", " ")
 	r := httptest.NewRequestWithContext(ctx, parts[0], "http://localhost"+parts[1], strings.NewReader(parts[2]))
+	r.Header.Set("Klatch-Client", "test")
 	r.RemoteAddr = "127.0.0.1:1"
 	if !strings.HasPrefix(r.URL.Path, "/v1/") && !slices.Contains(operatorSamples, s) {
 		r.Header.Set("Accept", "text/html")

@@ -15,6 +15,7 @@ import (
 // call sends a request to the admin listener and returns the response body. Headers have the form "Name: value".
 func (s *servers) call(t *testing.T, method, target, body string, headers ...string) string {
 	r := httptest.NewRequestWithContext(t.Context(), method, "http://localhost"+target, strings.NewReader(body))
+	r.Header.Set("Klatch-Client", "test")
 	r.RemoteAddr = "127.0.0.1:1"
 	for _, header := range headers {
 		name, value, _ := strings.Cut(header, ": ")

@@ -99,6 +99,7 @@ func (s *servers) open(t *testing.T, store string) *klatch.Node {
 	node, err := klatch.Open(klatch.Config{
 		Application: "default",
 		Name:        "n1", Store: store, Servers: s, Logger: slog.New(slog.DiscardHandler),
+		Settings: map[string]string{"http": "127.0.0.1:0"},
 	})
 	if err != nil {
 		t.Fatal(err)

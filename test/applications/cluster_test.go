@@ -173,6 +173,7 @@ func (c *cluster) get(m *member, path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	r.Header.Set("Klatch-Client", "test")
 	r.Header.Set("Authorization", "Bearer "+m.Token)
 	response, err := c.client.Do(r)
 	if err != nil {

@@ -170,6 +170,7 @@ func (n *node) request(e exchange) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	r.Header.Set("Klatch-Client", "test")
 	for name, value := range e.Header {
 		r.Header.Set(name, value)
 	}

@@ -35,7 +35,7 @@ func TestMain(m *testing.M) {
 }
 
 func getJSON(url string, v any) error {
-	response, err := http.Get(url)
+	response, err := getAsScript(url)
 	if err != nil {
 		return err
 	}
@@ -94,6 +94,7 @@ func requestWith(ctx context.Context, client *http.Client, method, url, body str
 	if err != nil {
 		return a, err
 	}
+	r.Header.Set("Klatch-Client", "test")
 	for _, h := range headers {
 		name, value, _ := strings.Cut(h, ": ")
 		r.Header.Set(name, value)
@@ -219,4 +220,14 @@ func dialRedis(t *testing.T, addresses ...string) (conns []redis.Conn) {
 		conns = append(conns, conn)
 	}
 	return conns
+}
+
+// getAsScript is like http.Get, with the header that a node without tokens requires.
+func getAsScript(url string) (*http.Response, error) {
+	r, err := http.NewRequest(http.MethodGet, url, nil)
+	if err != nil {
+		return nil, err
+	}
+	r.Header.Set("Klatch-Client", "test")
+	return http.DefaultClient.Do(r)
 }

@@ -43,6 +43,7 @@ func (d *device) connect(n *node) (leave func()) {
 	if err != nil {
 		d.t.Fatal(err)
 	}
+	request.Header.Set("Klatch-Client", "test")
 	if d.lastID != "" {
 		request.Header.Set("Last-Event-ID", d.lastID)
 	}

@@ -253,6 +253,7 @@ func (n overloaded) wellBehaved() map[string]func() error {
 			if err != nil {
 				return err
 			}
+			r.Header.Set("Klatch-Client", "test")
 			r.Host = "shop.example"
 			r.Header.Set("Authorization", "Bearer shop")
 			response, err := client.Do(r)

@@ -169,7 +169,7 @@ func starveBehindHAProxy(t *testing.T, all nodes, listener func(*node) string) (
 	env := []string{"NONSTICKY=" + address, "STICKY=" + testkit.ReserveAddress(t)}
 	for i, n := range all {
 		for range 600 {
-			stream, err := http.Get("http://" + n.API + "/v1/events?topic=document:idle")
+			stream, err := getAsScript("http://" + n.API + "/v1/events?topic=document:idle")
 			check(t, err)
 			t.Cleanup(func() { stream.Body.Close() })
 			if stream.StatusCode != http.StatusOK {
@@ -346,6 +346,7 @@ func (g *generator) send() {
 func (g *generator) request(client *http.Client) (status int) {
 	method, path, body := g.next()
 	request, _ := http.NewRequest(method, g.url+path, strings.NewReader(body))
+	request.Header.Set("Klatch-Client", "test")
 	if g.keyed {
 		request.Header.Set("Idempotency-Key", fmt.Sprint(rand.Uint64()))
 	}

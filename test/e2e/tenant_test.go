@@ -19,6 +19,7 @@ func (n *node) as(host, method, path string) int {
 	if err != nil {
 		n.t.Fatal(err)
 	}
+	request.Header.Set("Klatch-Client", "test")
 	request.Host = host
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {

@@ -243,6 +243,7 @@ func (c *clients) streamEvents(p *process, lastEventID *string) error {
 	if err != nil {
 		return err
 	}
+	r.Header.Set("Klatch-Client", "test")
 	if *lastEventID != "" {
 		r.Header.Set("Last-Event-ID", *lastEventID)
 	}

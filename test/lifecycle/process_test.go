@@ -92,6 +92,7 @@ func request(timeout time.Duration, method, url, body string, headers ...string)
 	if err != nil {
 		return response{}, err
 	}
+	r.Header.Set("Klatch-Client", "test")
 	for i := 0; i < len(headers); i += 2 {
 		r.Header.Set(headers[i], headers[i+1])
 	}

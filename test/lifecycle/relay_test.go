@@ -35,6 +35,7 @@ func (s *site) brokenLink() {
 	url := fmt.Sprintf("http://%s%s/v1/events?topic=session:%s", reader.ip, apiPort, created.ID)
 	subscribe, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	s.check(err)
+	subscribe.Header.Set("Klatch-Client", "test")
 	stream, err := httpClient.Do(subscribe)
 	s.check(err)
 	defer stream.Body.Close()

@@ -33,6 +33,7 @@ type line struct {
 func (r *run) subscribe(url string) stream {
 	request, err := http.NewRequestWithContext(r.Context, http.MethodGet, url, nil)
 	r.Check(err)
+	request.Header.Set("Klatch-Client", "bench")
 	response, err := r.Client.Do(request) //nolint:bodyclose // the stream outlives this call
 	r.Check(err)
 	lines := make(chan line, 1024)

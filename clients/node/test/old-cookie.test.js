@@ -212,7 +212,8 @@ testOn(["middleware"], "a login without regenerate keeps the session's timeout",
   const browser = site.browser();
   for (const values of [{ cart: 1 }, { userId: "first" }, { userId: "second" }]) await post(browser, set(values));
   const [{ id }] = await site.store.sessionsOf("second");
-  assert.equal(JSON.parse((await send(`${servers.node.url}/v1/sessions/${id}`, {})).body).idleSeconds, 7_000);
+  const stored = await send(`${servers.node.url}/v1/sessions/${id}`, { headers: { "Klatch-Client": "test" } });
+  assert.equal(JSON.parse(stored.body).idleSeconds, 7_000);
 });
 
 testOn(["middleware"], "a login without regenerate merges with the requests that began before it", async (start) => {

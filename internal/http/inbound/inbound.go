@@ -77,6 +77,17 @@ func DropKlatchHeaders(next http.Handler) http.Handler {
 	})
 }
 
+// IsDeliberate reports whether the sender of r has meant to call klatch. An application that fetches a visitor's URL,
+// as for a link preview, can be pointed at a node on its host, but sends none of klatch's headers.
+func IsDeliberate(r *http.Request) bool {
+	for name := range r.Header {
+		if IsKlatchHeader(name) {
+			return true
+		}
+	}
+	return strings.HasPrefix(r.Header.Get("Authorization"), "Bearer ") // a URL can only supply "Basic"
+}
+
 // IsKlatchHeader reports whether name starts with klatch- or klatch_, which CGI, WSGI and PHP treat as equivalent.
 func IsKlatchHeader(name string) bool {
 	const prefix = "klatch"

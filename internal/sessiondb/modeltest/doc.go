@@ -76,10 +76,10 @@
 // Where klatch replaces the secret by itself, a guest's values end up in only one session, and a late request with the
 // guest's cookie still sees its CSRF tokens. A second login with that cookie is one of these:
 //
-//   - The same user's. It gets the values, and the first session ends. A browser that keeps the first cookie must log
-//     in again. If the guest had no values, both sessions stay.
-//   - Late, and either it has looked for one of the guest's values, or the first login or a later request has changed
-//     one. It starts empty.
+//   - The same user's. It gets the values, and takes the place of the first session. Unless a request has changed that
+//     session, both cookies then name the second. If the guest had no values, both sessions stay.
+//   - Late, and the same user's. It gets the values as the first login has left them. If it has looked for one of the
+//     guest's values, its own changes do not count. If a later request has changed the session, it starts empty.
 //   - Early, and another user's, or the first session is locked or has another new ID. 409, unless the guest had no
 //     values.
 //

@@ -31,6 +31,7 @@ type sessionBody struct {
 	Attributes     map[string]int
 	Idle, Absolute string
 	Replaced       bool
+	ForwardedTo    string
 }
 
 func statusOf(code int) status {
@@ -367,6 +368,7 @@ func send(node http.Handler, route string, body object, headers map[string]strin
 	}
 	method, path, _ := strings.Cut(route, " ")
 	r, _ := http.NewRequest(method, path, bytes.NewReader(encoded)) // routes are well-formed
+	r.Header.Set("Klatch-Client", "test")
 	for name, value := range headers {
 		if value != "" {
 			r.Header.Set(name, value)

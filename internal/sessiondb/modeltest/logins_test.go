@@ -20,7 +20,7 @@ func (m *model) login(r *request, user string, made change) status {
 	if followsAutomatic && r.early && r.hidden == old { // it starts from the empty session that it has seen
 		followsAutomatic, known, keep = false, false, false
 	}
-	takesOver := followsAutomatic && repeated && !old.bypassed && (r.early || old.mayUndoLogin())
+	takesOver := followsAutomatic && repeated && !old.bypassed && (r.early || old.isFirstLoginUnchanged())
 	undoes := takesOver && anyName(old.has)
 	if followsAutomatic && r.early && !takesOver && anyName(old.has) {
 		return conflict
@@ -30,11 +30,21 @@ func (m *model) login(r *request, user string, made change) status {
 	if keep {
 		content = old.state
 	}
+	var first *secret // the session that gets a forward
+	if undoes && old.isFirstLoginUnchanged() {
+		first = old.next
+	}
 	// Even if its session has ended, a login can continue from its snapshot, but never from another user's.
 	sameUser := cmp.Or(r.view.user, user) == user && cmp.Or(r.knows.user, user) == user
 	continues := old != nil && !r.absent && (keep || (!known && sameUser))
 	c, allowed := made, true
-	if continues {
+	switch {
+	case undoes && !r.early: // it continues from the first login, whose result stands if it has missed a value
+		if !r.unchecked && !r.raceFrom(made, content).merges() {
+			c = made.exempt()
+		}
+		content.values = first.values
+	case continues:
 		c, allowed = m.validateLogin(r, user, made, content)
 	}
 	if r.undoesLogout(user) || !allowed || !m.makeRoom(r, user, r.replaces()) {
@@ -68,6 +78,9 @@ func (m *model) login(r *request, user string, made change) status {
 	if isAutomatic || takesOver {
 		old.repeat = s.revision
 	}
+	if first != nil {
+		m.forward(first, s)
+	}
 	if resumes {
 		left.logouts = nil
 		left.next = s
@@ -75,11 +88,18 @@ func (m *model) login(r *request, user string, made change) status {
 	return ok
 }
 
-// mayUndoLogin reports whether the session that a guest's login has made of s still has all of the guest's values, and
-// is unchanged since.
-func (s *secret) mayUndoLogin() bool {
-	usedUp := anyName(func(name string) bool { return s.has(name) && s.next.values[name] != s.values[name] })
-	return s.repeat == s.next.revision && !usedUp
+// isFirstLoginUnchanged reports whether no request has changed the session that a guest's login has made of s.
+func (s *secret) isFirstLoginUnchanged() bool { return s.repeat == s.next.revision }
+
+// forward makes the cookie of first name the session of s, for all requests that have not yet read it.
+func (m *model) forward(first, s *secret) {
+	first.forward = s
+	for _, r := range m.inFlight {
+		if r.secret == first && r.knows.secret != first {
+			r.cookie = s
+			r.secret = s
+		}
+	}
 }
 
 // rotate replaces a live secret. It is not a login, so the absolute timeout keeps running.

@@ -60,6 +60,7 @@ func (m *model) holdsLock(r *request) bool {
 
 func (m *model) begin(r *request) {
 	r.began = m.now
+	r.cookie = r.cookie.resolved()
 	r.secret = r.cookie
 	r.early = r.cookie.live()
 	m.inFlight = append(m.inFlight, r)

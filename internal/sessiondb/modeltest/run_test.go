@@ -495,10 +495,11 @@ func (w *world) checkCookie(v *visit, header string) (err error) {
 func (w *world) inspect(node int) error {
 	for _, s := range w.model.secrets {
 		var want state
+		got := w.read(node, s).view
+		s = s.resolved()
 		if r := (request{secret: s, began: w.model.now}); r.mayRead() {
 			want = s.state
 		}
-		got := w.read(node, s).view
 		if got, want := w.describe(got), describe(s, want); got != want {
 			return fmt.Errorf("n%d has %q, want %q", node+1, got, want)
 		}
@@ -556,7 +557,7 @@ func (w *world) describe(s sessionBody) string {
 	if (s.ID == "" || s.Version == "0") && s.User == "" && len(s.Attributes) == 0 { // see model.load for version 0
 		return ""
 	}
-	return fmt.Sprintf("S%d %s{%s}", w.number(s.ID), s.User, change{values: s.Attributes})
+	return fmt.Sprintf("S%d %s{%s}", w.number(cmp.Or(s.ForwardedTo, s.ID)), s.User, change{values: s.Attributes})
 }
 
 // describe formats a view of s, as in "S2 ann{a=1}". It returns "" for the view of a visitor without a session.

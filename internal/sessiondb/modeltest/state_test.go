@@ -73,6 +73,7 @@ type secret struct {
 	next     *secret   // the successor, until the link is cut
 	later    []change  // made by the login, or under a newer secret
 	repeat   int       // after a guest's login through the middleware, the first revision of its session
+	forward  *secret   // the session that a repeated login has put in its place
 	bypassed bool      // a repeated login has left the guest's values in another session than next
 
 	logouts []*request // that have logged out of it; nil stands for anything else that is final
@@ -80,6 +81,14 @@ type secret struct {
 
 // live reports whether s is the current secret of a session.
 func (s *secret) live() bool { return s != nil && !s.ended }
+
+// resolved returns the secret whose session a new request with s gets.
+func (s *secret) resolved() *secret {
+	if s == nil || s.forward == nil {
+		return s
+	}
+	return s.forward.resolved()
+}
 
 // isOld reports whether s has a successor, and nobody has logged out with s.
 func (s *secret) isOld() bool { return s.next != nil && !s.closed }

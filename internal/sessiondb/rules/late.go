@@ -78,7 +78,7 @@ type repetition uint8
 const (
 	separate   repetition = iota // no rule of this file applies
 	shares                       // it continues from the guest's session, which has nothing of value
-	supersedes                   // it continues from the guest's session, and ends that of the first login
+	supersedes                   // it has the guest's values, and takes the place of the first login's session
 )
 
 // after returns the Repeat of an alias that the login's session next takes over. old may be nil.
@@ -120,7 +120,7 @@ func (r Rules) repetitionOf(old Chain, t *Transition) (repetition, error) {
 		hasValues = hasValues || r.isGuestValue(t, alias, name)
 	}
 	reachesValues := t.repeatsLogin(old) && alias.End.Repeat.Issued != 0
-	switch repeats := reachesValues && (early || r.isUnspent(t, alias, old[1].Value)); {
+	switch repeats := reachesValues && (early || isUnchanged(old)); {
 	case repeats && hasValues:
 		return supersedes, nil
 	case repeats:
@@ -137,24 +137,46 @@ func (r Rules) isGuestValue(t *Transition, alias *Revision, name string) bool {
 	return alias.Attributes.Has(name) && !r.Settings.IsIndependent(name, snapshot.Libraries) && !isToken
 }
 
-// isUnspent reports whether the first login has used up none of the guest's values, and no request has changed its
-// session since. Only then may a late login have those values. An early one has read them anyway.
-func (r Rules) isUnspent(t *Transition, alias, first *Revision) bool {
-	for name := range alias.Attributes.Differences(first.Attributes) {
-		if r.isGuestValue(t, alias, name) {
-			return false
-		}
-	}
-	return first.Changed == alias.End.Repeat.Issued
+// isUnchanged reports whether no request has changed the session of the first login, which is the second record of old.
+// Only then may a late login have the guest's values. An early one has read them anyway.
+func isUnchanged(old Chain) bool { return old[1].Value.Changed == old[0].Value.End.Repeat.Issued }
+
+// continuesFirstLogin reports whether t is a late login that takes over the attributes of the first login's session, as
+// on the stock store. It must not take the guest's, of which the first login may have spent some.
+func (t *Transition) continuesFirstLogin(old Chain, repeats repetition) bool {
+	return repeats == supersedes && t.View.AccessTo(old[0].Value) == MayRead
 }
 
-// undoLogin ends the session of the first login. Its tombstone names the second login's session, so that a request with
-// the first login's cookie is late too.
-func (r Rules) undoLogin(p *Plan, first Stored, end proto.End) {
+// validateLateLogin decides on the changes of such a login. If it has read one of the guest's values, it has found
+// none, and may have computed a total of zero from an empty cart. So the result of the first login stands.
+func (r Rules) validateLateLogin(t *Transition, made edit, alias *Revision) (Verdict, error) {
+	v := Verdict{edit: made, wrote: true}
+	snapshot, known := t.snapshot()
+	switch {
+	case !known:
+		return v, nil
+	case snapshot.VersionOnly:
+		return v, ErrOutdated
+	}
+	c := r.newComparison(snapshot, made, alias.Session)
+	if _, conflicts := c.conflict(); conflicts {
+		v.edit = c.exemptEdit()
+	}
+	return v, nil
+}
+
+// undoLogin ends the session of the first login. Its tombstone names next, the second login's session, so that a
+// request with the first login's cookie is forwarded to it; see forward.go. If another request has changed the first
+// session, the tombstone only makes such a request late.
+func (r Rules) undoLogin(p *Plan, old Chain, next *proto.Session, end proto.End) {
+	first := old.Last()
 	end.Deleted = true
 	tombstone := r.tombstone(first.Value)
 	tombstone.End = &end
 	tombstone.DeletedBy = otherRequests // or a request that has read the values there could log in with them
+	if isUnchanged(old) {
+		tombstone.ListedUntil = r.forwardLife(next)
+	}
 	r.end(p, first, tombstone, proto.Destroyed)
 	r.confirm(p, first.Value.Key)
 }

@@ -136,7 +136,12 @@ func (r Rules) Transition(read Fetched, t *Transition) (Plan, error) {
 		// has read, but they have ended with the session.
 		return Plan{}, old[0].Value.Gone()
 	}
-	v, err := r.validateTransition(t, made, old, next, startsOver)
+	var v Verdict
+	if t.continuesFirstLogin(old, repeats) {
+		v, err = r.validateLateLogin(t, made, old[0].Value)
+	} else {
+		v, err = r.validateTransition(t, made, old, next, startsOver)
+	}
 	if err != nil {
 		return Plan{}, err
 	}
@@ -284,8 +289,8 @@ func inherit(read Fetched, t *Transition, repeats repetition) (next *proto.Sessi
 	case old.IsLive() && (early && !sawNothing || repeats != separate), revoked && early && t.logsInAs(own.User):
 		// The ID has ended, but its record still has attributes that this login may keep.
 		//
-		// Either the record is an alias, and the form was submitted twice. The login continues from the alias and never
-		// from the successor, because the old cookie may be an attacker's.
+		// Either the record is an alias, and the form was submitted twice. The login continues from the alias, and gets
+		// nothing that a request with the successor's cookie has saved, because the old cookie may be an attacker's.
 		//
 		// Or the session was revoked during the request: Ann changes her password, and that request revokes all her
 		// sessions and logs her in again.
@@ -294,6 +299,9 @@ func inherit(read Fetched, t *Transition, repeats repetition) (next *proto.Sessi
 		next.DeletedBy = 0
 		if repeats == supersedes { // so that the first login's token ends once this login gets its own
 			next.Remember = old.Last().Value.Remember
+		}
+		if t.continuesFirstLogin(old, repeats) {
+			next.Attributes = old.Last().Value.Attributes
 		}
 	default:
 		// The session was logged out, has expired, or was revoked and the case above does not apply. Or the ID is an
@@ -483,7 +491,7 @@ func (r Rules) retire(p *Plan, old Chain, next *proto.Session, t *Transition, re
 	case next.Grace != nil && own.isAlias():
 		// A repeated login takes over the alias, without extending the grace period; see issue.
 		if repeats == supersedes {
-			r.undoLogin(p, old.Last(), *end)
+			r.undoLogin(p, old, next, *end)
 		}
 		end.Repeat = repeats.after(own.End.Repeat, next)
 		end.At, end.Until = own.End.At, own.End.Until
@@ -513,6 +521,9 @@ func (r Rules) retire(p *Plan, old Chain, next *proto.Session, t *Transition, re
 func (t *Transition) ViewAfter(p Plan, saved Stored, secret Secret, random uint64) View {
 	next := NewView(saved)
 	next.Secret = secret
+	if t.InPlace {
+		next.Asked = t.View.Asked
+	}
 	next.LastSave = p.Verdict.Result
 	if p.Repeated {
 		next.LastSave = Repeated()

@@ -73,7 +73,8 @@ func (r *Revision) storedSize() int {
 
 // Retained returns roughly how many bytes a tombstone counts as quota.Ended. It is zero for other records.
 func (r *Revision) Retained() int64 {
-	if !r.IsTombstone() || r.Notice == nil && r.Attributes.Len() == 0 {
+	keepsState := r.Notice != nil || r.Attributes.Len() > 0 || r.isForward()
+	if !r.IsTombstone() || !keepsState {
 		return 0
 	}
 	return int64(r.storedSize())

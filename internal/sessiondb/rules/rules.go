@@ -167,6 +167,9 @@ func (r Common) ttl(rev *Revision) time.Duration {
 	if !rev.IsLive() && rev.Request != 0 {
 		deadline = Later(deadline, rev.LoggedIn().Add(retryWindow))
 	}
+	if rev.isForward() {
+		deadline = Later(deadline, rev.ListedUntil.Time())
+	}
 	if rev.HasListener() {
 		deadline = deadline.Add(NoticeRetention)
 	}

@@ -27,8 +27,8 @@ const (
 	maxListingSlack = 30 * 24 * time.Hour
 	// listedForever is the ListedUntil of a session without a deadline.
 	listedForever = proto.MaxVersion
-	// maxRevocations limits the applications whose revocations a record keeps apart. One more revokes all sessions.
-	maxRevocations = 64
+	// MaxRevocations limits the applications whose revocations a record keeps apart. One more revokes all sessions.
+	MaxRevocations = 64
 	// maxExactLimit is the highest Settings.MaxSessions under which every login checks all sessions of a full list.
 	maxExactLimit = 32
 	// maxSpared is how many of a user's oldest sessions an eviction can pass over. It is at most maxExactLimit, so that
@@ -105,7 +105,7 @@ func (r Common) revoke(old *User, application string, by origin) *proto.User {
 	others := slices.DeleteFunc(slices.Clone(old.LiveRevocations()), func(earlier proto.Revocation) bool {
 		return earlier.Application == application
 	})
-	if len(next.Sessions) == 0 || len(others) > maxRevocations {
+	if len(next.Sessions) == 0 || len(others) > MaxRevocations {
 		next.Sessions = nil
 		next.Revocations = nil
 		return next

@@ -13,6 +13,8 @@ import (
 type View struct {
 	ID     string
 	Secret Secret // empty if the session was loaded by ID
+	// Asked is the ID by which the session was loaded. It differs from ID only after a forward; see forward.go.
+	Asked  string
 	Access Access
 	Origin origin
 	Hidden bool           // see Hide

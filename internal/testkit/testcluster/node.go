@@ -222,6 +222,7 @@ func Get(address, path, token string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	request.Header.Set("Klatch-Client", "test")
 	if token != "" {
 		request.Header.Set("Authorization", "Bearer "+token)
 	}

@@ -78,6 +78,11 @@ class RemoteSession:
         self._deleted_at: float | None = None
 
     @property
+    def listed_id(self) -> str:
+        """The ID that the user's list has. After a double click on a login, two keys can name that session."""
+        return (self.state or {}).get("forwardedTo") or id_of(self.secret)
+
+    @property
     def user(self) -> str:
         """The user that the session is bound to, or an empty string."""
         return self.state["user"] if self.state else ""

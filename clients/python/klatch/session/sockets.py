@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, MutableMapping
 from typing import Any
 
 from ..client.watcher import Login, Watch
-from .remote import RemoteSession, id_of
+from .remote import RemoteSession
 
 Message = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[Message]]
@@ -32,7 +32,7 @@ def login_of(remote: RemoteSession, known: Login | None) -> Login | None:
         return None
     if not remote.state or remote.is_late:
         return known
-    current = Login(remote.application, id_of(remote.secret), remote.user)
+    current = Login(remote.application, remote.listed_id, remote.user)
     return known if known and known.user and known.id == current.id else current
 
 

@@ -15,7 +15,7 @@ from ..session.action import ACTION_METHODS, Action
 from ..session.base import MAX_ROUTE_LENGTH, BaseSession, LockedBlock
 from ..session.locks import REQUEST
 from ..session.observed import Accesses, ObservedDict, unobserved, used_objects
-from ..session.remote import RemoteSession, id_of
+from ..session.remote import RemoteSession
 from ..session.snapshot import Fields
 from ..session.users import UserSession, end_session, list_sessions, revoke
 from .codec import Codec
@@ -167,7 +167,7 @@ class WebSession(BaseSession):
         self._rotation_wanted = True
 
     def sessions_of(self, user: User) -> list[UserSession]:
-        own = self.session_key and id_of(self.remote.secret)
+        own = self.session_key and self.remote.listed_id
         return list_sessions(self.remote, self.config.name_of(user), own)
 
     def logout_session(self, user: User, session_id: str) -> bool:

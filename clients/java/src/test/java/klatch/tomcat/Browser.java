@@ -32,6 +32,13 @@ final class Browser {
 
     record Page(int status, String body, List<String> setCookies) {}
 
+    /** Returns a caller of a node's API. */
+    static Browser script() {
+        var script = new Browser();
+        script.headers.put("Klatch-Client", "test");
+        return script;
+    }
+
     Browser copy() {
         var copy = new Browser();
         copy.cookies.putAll(cookies);

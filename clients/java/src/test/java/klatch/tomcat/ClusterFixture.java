@@ -149,7 +149,7 @@ abstract class ClusterFixture {
     }
 
     static String api(String method, String path) throws IOException {
-        return new Browser().send(method, node + path, NOTHING).body();
+        return Browser.script().send(method, node + path, NOTHING).body();
     }
 
     /** Returns the hashes of a user's sessions in all applications. */
