@@ -101,6 +101,14 @@ class Trust:
         results = [self.b("call", method, "key", *more) for method, *more in calls]
         self.assertEqual(results, [None, False, True, True, None, True, 0, False])
         self.assertAlmostEqual(self.b("call", "ttl", "lock"), 600, delta=60)
+        self.assertAlmostEqual(self.b("call", "pttl", "lock"), 600_000, delta=60_000)
+        self.a("call", "set", "lasting", "value", None)
+        self.assertEqual([self.b("call", "pttl", key) for key in ("lasting", "absent")], [None, 0])
+
+    def test_set_with_nx_stores_only_the_first_value(self):
+        self.start()
+        self.assertEqual([self.a("set_nx", "key", "first"), self.b("set_nx", "key", "second")], [True, False])
+        self.assertEqual(self.b("call", "get", "key"), "first")
 
 
 class OnKlatch(Trust, TestCase):

@@ -33,7 +33,7 @@ class KlatchCache(BaseCache):
 
     LOCATION is "APPLICATION" or "APPLICATION/CACHE". OPTIONS may have MAX_BYTES, IGNORE_EXCEPTIONS and IN_MEMORY. The
     backend adds invalidate_tag, the argument tags of get_or_set, set, set_many and add, and django-redis's lock, ttl,
-    expire and persist.
+    pttl, expire, persist and set(nx=True).
     """
 
     def __init__(self, location: str, params: dict[str, Any]) -> None:
@@ -76,11 +76,22 @@ class KlatchCache(BaseCache):
         return read(name, default, self._tags(tags), self._ttl(timeout))
 
     def set(
-        self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None, *, tags: Iterable = ()
-    ) -> None:
+        self,
+        key: Any,
+        value: Any,
+        timeout: Any = DEFAULT_TIMEOUT,
+        version: int | None = None,
+        *,
+        tags: Iterable = (),
+        nx: bool = False,
+    ) -> bool | None:
+        """Set a key. With nx, as in django-redis, only add it, and report whether it was absent."""
+        if nx:
+            return self.add(key, value, timeout, version, tags=tags)
         page = page_of(key)
         encoded = Value(encode(value), self._tags(tags), self._ttl(timeout))
         self._access(quiet=bool(page)).set(key, page, self._name(key, version), encoded)
+        return None
 
     def set_many(
         self, data: Mapping, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None, *, tags: Iterable = ()
@@ -118,6 +129,11 @@ class KlatchCache(BaseCache):
         """Return the seconds until a key expires. Return None if it never does, and 0 if it has no value."""
         left = self._access().time_left(self._name(key, version))
         return None if left == math.inf else int(left + 0.5)
+
+    def pttl(self, key: Any, version: int | None = None) -> int | None:
+        """Like ttl, in milliseconds."""
+        left = self._access().time_left(self._name(key, version))
+        return None if left == math.inf else round(1000 * left)
 
     def expire(self, key: Any, timeout: float | timedelta, version: int | None = None) -> bool:
         """Set the seconds until a key expires, and report whether it has a value."""
@@ -182,8 +198,8 @@ class KlatchCache(BaseCache):
     async def aget_or_set(self, *args: Any, **kwargs: Any) -> Any:
         return await sync_to_async(self.get_or_set)(*args, **kwargs)
 
-    async def aset(self, *args: Any, **kwargs: Any) -> None:
-        await sync_to_async(self.set)(*args, **kwargs)
+    async def aset(self, *args: Any, **kwargs: Any) -> bool | None:
+        return await sync_to_async(self.set)(*args, **kwargs)
 
     async def aset_many(self, *args: Any, **kwargs: Any) -> list[Any]:
         return await sync_to_async(self.set_many)(*args, **kwargs)

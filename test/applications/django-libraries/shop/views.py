@@ -49,6 +49,10 @@ def call(request, method, *args):
     return getattr(cache, method)(*args)
 
 
+def set_nx(request, key, value):
+    return bool(cache.set(key, value, nx=True))
+
+
 def job(request, method, *args):
     with ThreadPoolExecutor(1) as worker:
         return worker.submit(call, None, method, *args).result()
