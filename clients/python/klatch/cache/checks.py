@@ -74,7 +74,8 @@ class Checks:
         self._expired = 0  # checks that were sent before this tick cover no request any more
         self._changed = 0  # checks with a lower serial number need a renewal
         self._last = Check(0, 0, -math.inf)  # the latest call that has ended
-        self._in_flight: Future[None] | None = None  # done at the end of the call in flight
+        self._in_flight: Check | None = None
+        self._ended: Future[None] | None = None  # done at the end of that call; made by the first request that waits
         self._sender = 0  # the thread that has sent that call
         self._sent_at = -math.inf  # of the latest call
         self._last_failure = math.inf  # infinite again once the recovery has been logged
@@ -160,14 +161,17 @@ class Checks:
                 if self.failing and not insist:
                     break
                 in_flight = self._in_flight
+                if in_flight and not self._ended:
+                    self._ended = Future()
+                ended = self._ended
                 # A coroutine may call the synchronous get, while another task on its loop is in aget. That task cannot
                 # go on until get returns.
                 blocks_sender = self._sender == threading.get_ident() and not current_waiter()
             if not in_flight:
                 self._make(is_patient=insist)
-            elif blocks_sender or (insist and not wait_for(in_flight, STUCK_AFTER)):
+            elif blocks_sender or (insist and not wait_for(ended, STUCK_AFTER)):
                 self._release(in_flight)
-            elif not insist and not wait_for(in_flight, READ_TIMEOUT):
+            elif not insist and not wait_for(ended, READ_TIMEOUT):
                 self.failing = True
                 self._log(TIMED_OUT)
         # In an outage, requests run their loads at once. The checks go on without them, until one succeeds.
@@ -181,16 +185,16 @@ class Checks:
 
     def _make(self, is_patient: bool = True) -> None:
         """Make a check, unless one is in flight."""
-        own: Future[None] = Future()
+        check = Check(0, 0, 0)
         try:
             with self._lock:
                 if self._in_flight:
                     return
-                self._in_flight = own
+                self._in_flight = check
                 self._sender = threading.get_ident()
                 self._sent_at = time.monotonic()
-                serial = tick()
-                check = Check(serial, serial, self._sent_at)
+                check.sent_at = self._sent_at
+                check.sent = check.serial = tick()
                 body = self._body()
             try:
                 response = self._send("check", body, limit=math.inf if is_patient else READ_TIMEOUT)
@@ -198,7 +202,7 @@ class Checks:
             except KlatchError as error:
                 problem = str(error)
             with self._lock:
-                if self._in_flight is not own:
+                if self._in_flight is not check:
                     return  # another request has given up on this check, and may have a newer response by now
                 if not problem:
                     self._apply(response, check)
@@ -209,7 +213,7 @@ class Checks:
                 self._problem = problem
                 self._last = check
         finally:
-            self._release(own)
+            self._release(check)
         self._log(problem)
 
     def _log(self, problem: str) -> None:
@@ -222,11 +226,15 @@ class Checks:
             self._last_failure = math.inf
             logger.info("klatch: the caches work again")
 
-    def _release(self, in_flight: Future[None]) -> None:
+    def _release(self, in_flight: Check) -> None:
         with self._lock:
-            if self._in_flight is in_flight:
-                self._in_flight = None
-                in_flight.set_result(None)
+            if self._in_flight is not in_flight:
+                return
+            ended = self._ended
+            self._ended = None
+            self._in_flight = None
+            if ended:
+                ended.set_result(None)
 
     def _body(self) -> dict[str, Any]:
         body: dict[str, Any] = self.purges.fields.copy() if self.purges else {}

@@ -7,7 +7,6 @@ import hashlib
 import itertools
 import math
 import os
-import secrets
 import time
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from concurrent.futures import Future
@@ -206,7 +205,7 @@ class Owners:
 
     def _put(self, quiet: bool, group: Group, items: Mapping[str, Fields]) -> Written:
         """Send the items of one call, and repeat those that their owners find stale."""
-        fields: Fields = {"op": group.op, "id": secrets.token_hex(16)}
+        fields: Fields = {"op": group.op, "id": os.urandom(16).hex()}
         if group.op == "put":
             fields |= {"afterMiss": True, "read": group.read}
         results: dict[str, Fields] = {}

@@ -81,7 +81,10 @@ def parse_carried(reply: str) -> dict[str, Any] | None:
     """Return the header of a carried check in the form of a check's response, or None if it is missing or malformed."""
     try:
         epoch, source, *purged = reply.split(" ")
-        generations = {scope: int(generation) for scope, generation in (pair.split("=") for pair in purged)}
+        generations = {}
+        for pair in purged:
+            scope, generation = pair.split("=")
+            generations[scope] = int(generation)
         return {"epoch": int(epoch), "source": source, "purged": generations}
     except ValueError:
         return None

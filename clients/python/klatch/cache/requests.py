@@ -90,6 +90,8 @@ class Request(Reader):
         if self.ended:
             return None
         own = self._checks.get(application)
+        if not own and not self.carried:
+            return None
         checks = application.checks
         barrier = self.barrier(checks)
         latest = own[-1] if own and own[-1].serial > barrier else None

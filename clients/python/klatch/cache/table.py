@@ -84,6 +84,8 @@ class Table:
             if absent := [name for name in names if not self.may_have(name)]:
                 check = ask(absent, carries=True)
             check = check or request.check(self.application)
+            if len(found) + len(missing) == len(names):
+                return found, missing
             found |= self.hits(request, [name for name in names if name not in found and name not in missing], check)
         while rest := [name for name in names if name not in found and name not in missing]:
             if check.purges:
@@ -178,10 +180,17 @@ class Table:
             entries = {name: self._usable(request, name, check) for name in names}
         return {name: found for name, entry in entries.items() if entry and (found := decode(entry))}
 
+    def hit(self, request: Request, name: Name) -> Found | None:
+        """Like hits, for one key. It makes the request's check only if this process has an entry to confirm."""
+        return self._hit(request, name, request.check(self.application)) if self.may_have(name) else None
+
     def hit_without_call(self, request: Request, name: Name) -> Found | None:
         """Like hits, for one key, if the request has a check that it may go on using."""
         check = request.covering_check(self.application)
-        if not check or not check.purges:
+        return self._hit(request, name, check) if check else None
+
+    def _hit(self, request: Request, name: Name, check: Check) -> Found | None:
+        if not check.purges:
             return None
         with self._lock:
             entry = self._usable(request, name, check)

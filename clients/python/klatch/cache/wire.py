@@ -25,7 +25,7 @@ def unpack(body: bytes) -> dict[str, Any]:
     """Reverse pack. Return no fields for a malformed body, such as that of a load balancer."""
     start = body.find(b"\n") + 1 or len(body)
     try:
-        fields: dict[str, Any] = json.loads(body[:start])
+        fields: dict[str, Any] = json.loads(body[:start].decode())
         for item in fields.get("items") or ():
             if length := item.pop("length", 0):
                 item["value"] = body[start : start + length]

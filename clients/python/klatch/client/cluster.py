@@ -2,6 +2,7 @@
 
 import contextlib
 import dataclasses
+import functools
 import hashlib
 import logging
 import math
@@ -359,7 +360,11 @@ def sort_addresses(addresses: list[Address], key: str) -> list[Address]:
     """Sort addresses for a call, the best first, as in "Choosing an address" of docs/contributing/clients.md."""
 
     def order(address: Address) -> tuple[object, ...]:
-        score = hashlib.sha256(((address.id or address.endpoint) + key).encode()).digest()
-        return address.rank, not address.local, -int.from_bytes(score), not address.learned
+        return address.rank, not address.local, -_score((address.id or address.endpoint) + key), not address.learned
 
     return sorted(addresses, key=order) if len(addresses) > 1 else addresses
+
+
+@functools.lru_cache(32)  # all calls of an application's caches have one key
+def _score(text: str) -> int:
+    return int.from_bytes(hashlib.sha256(text.encode()).digest())

@@ -196,10 +196,10 @@ class Pool:
         healthy = is_healthy(response)
         claim.reusable = healthy and connection.keep_alive
         with self._lock:
-            if healthy:
-                self._resume_node(connection.node)
-            else:
+            if not healthy:
                 self._suspend_node(connection.node)
+            elif self._set_aside:
+                self._resume_node(connection.node)
         return response
 
     def _release(self, claim: _Claim) -> None:
@@ -265,7 +265,7 @@ class Pool:
 
     def _dispatch(self) -> None:
         """Give the idle connections to the first claims in the queues, and start dials for the next."""
-        for queue in self._queues.values():
+        for queue in filter(None, self._queues.values()):
             for claim in queue.copy():
                 if claim.connection or self._take(claim):
                     claim.wake()

@@ -220,7 +220,7 @@ class KlatchCache(BaseCache):
         return await sync_to_async(self.incr)(*args, **kwargs)
 
     def _hit(self, name: Name) -> Found | None:
-        """Serve the most common read: a hit in a request that has a check, and whose transaction has no say.
+        """Serve the most common read: a hit in a request whose transaction has no say.
 
         Return None for any other read. An Access would have the same result, but takes longer than the unpickling.
         """
@@ -228,7 +228,7 @@ class KlatchCache(BaseCache):
         if not request:
             return None
         table = self._cache._table()
-        found = table.hit_without_call(request, name)
+        found = table.hit(request, name)
         if not found:
             return None
         if caller := request.callers.get(table):
@@ -325,4 +325,5 @@ def _begin_request(**kwargs: Any) -> None:
 def _end_request(**kwargs: Any) -> None:
     if request := _current_request():
         request.ended = True
+        request.callers = {}  # their misses refer to the request, so only the cycle collector could free it
     transactions.current.refresh()
