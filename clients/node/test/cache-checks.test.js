@@ -134,11 +134,21 @@ describe("a check", { timeout: 60_000 }, () => {
     assert.equal(p.calls.check, 2);
   });
 
+  test("travels with a request's miss, if the earlier requests have ended", async (t) => {
+    const p = await start(t);
+    stopClock(t);
+    await p.request(() => p.cache.get("k", () => 1));
+    p.calls = {};
+    for (let i = 0; i < 3; i++) await p.request(() => p.cache.get("absent"));
+    assert.deepEqual([p.calls.check, p.calls.get], [undefined, 3]);
+  });
+
   test("of the middleware serves all hits of a page, while other requests begin", async (t) => {
     const p = await start(t);
     stopClock(t);
     await p.request(() => p.cache.get("k", () => 1));
     await p.request(async () => {
+      await p.cache.get("k", never);
       for (let i = 0; i < 3; i++) {
         await p.request(async () => {});
         await p.cache.get("k", never);

@@ -31,7 +31,8 @@ class Checks {
   #expired = 0; // checks up to this serial number cover no request any more
   #known; // a Check that stands for all replies so far, since each of them has gone into `purges`
   #next; // the Check that waits to be sent
-  #lastUsed; // the check of the latest read in a web request or job
+  /** @type {{ request: { hasEnded: boolean }, check: InstanceType<typeof Check> }[]} */
+  #uses = []; // of checks by web requests and jobs, the oldest first
   #events = 0; // see `moment`
   #refreshes = []; // the callers of `refresh` that wait for the next check
   #sending = false;
@@ -73,7 +74,7 @@ class Checks {
       this.#events++;
       return undefined;
     }
-    if (this.#failing || !this.#client || !this.#covers(this.#lastUsed)) return this.expire();
+    if (this.#failing || !this.#client || !this.#isAnyReading()) return this.expire();
     const check = this.#newCheck();
     request.check = check;
     return check.admission.then(() => {
@@ -180,8 +181,23 @@ class Checks {
 
   #use(request) {
     request.firstCheck ??= request.check;
-    if (request.work) this.#lastUsed = request.check;
+    if (request.work && request.used !== request.check) {
+      this.#dropEndedUses();
+      this.#uses.push({ request, check: request.check });
+      request.used = request.check;
+    }
     return request.check;
+  }
+
+  /** Reports whether a running request would have to check again if the checks expired now. */
+  #isAnyReading() {
+    this.#dropEndedUses();
+    return this.#uses.length > 0;
+  }
+
+  #dropEndedUses() {
+    const uses = this.#uses;
+    while (uses.length > 0 && (uses[0].request.hasEnded || !this.#covers(uses[0].check))) uses.shift();
   }
 
   #covers(check) {

@@ -12,6 +12,7 @@ class Request {
   work; // the response of a web request, or the Job; undefined for a single read
   began; // the checks with a higher serial number have been sent after the request began
   check; // the latest one, which may not have its reply yet
+  used; // the latest check that has covered one of its reads
   // The request may hold values that it has read at any time since its first check, and may use them in a load. So what
   // it loads is no newer than that check.
   firstCheck;
@@ -24,6 +25,11 @@ class Request {
   constructor(began, work) {
     this.began = began;
     this.work = work;
+  }
+
+  /** Whether the response or the job has ended. */
+  get hasEnded() {
+    return Boolean(this.work?.writableEnded || this.work?.destroyed);
   }
 
   /** Whether `read` has all of those scopes. */
@@ -103,7 +109,7 @@ class Requests {
   /** Returns the calling request, or a new one if there is none. */
   current() {
     const request = this.#context.getStore() ?? new Request(this.#checks.serial);
-    if (request.work?.writableEnded || request.work?.destroyed) {
+    if (request.hasEnded) {
       // The context outlives the request in the timers and connections that the request has created. So the caller may
       // be another request, which needs its own check. But it may also be the handler of a browser that has left, which
       // still holds what it has read. So the first check counts for a while longer.

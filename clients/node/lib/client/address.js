@@ -20,6 +20,8 @@ class Address {
   state = "unknown";
   cause; // why the address is not ready
   suspect = false;
+  /** @type {{ text: string, hash: string } | undefined} */
+  score; // the latest rendezvous hash; see sortAddresses
   #verified = false;
   #closed = false;
   #reconnecting = false;

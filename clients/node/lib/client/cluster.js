@@ -285,8 +285,12 @@ function targetOfMember({ name, id, address, serverName, host }, source) {
  */
 function sortAddresses(addresses, key) {
   if (addresses.length < 2) return addresses;
-  const scores = new Map(addresses.map((address) => [address, hash("sha256", (address.id ?? address.endpoint) + key)]));
-  const byScore = (a, b) => (scores.get(a) < scores.get(b)) - (scores.get(a) > scores.get(b));
+  for (const address of addresses) {
+    const text = (address.id ?? address.endpoint) + key;
+    // All calls of an application's caches have one key.
+    if (address.score?.text !== text) address.score = { text, hash: hash("sha256", text) };
+  }
+  const byScore = (a, b) => (a.score.hash < b.score.hash) - (a.score.hash > b.score.hash);
   return addresses.sort((a, b) => a.rank - b.rank || b.local - a.local || byScore(a, b) || b.learned - a.learned);
 }
 
