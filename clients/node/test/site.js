@@ -30,7 +30,9 @@ function startNode(...flags) {
     child.on("close", () => reject(new Error(`klatch has exited:\n${log}`)));
     createInterface(child.stderr).on("line", (line) => {
       log += `${line}\n`;
-      if (line.includes("\tready\t")) resolve({ url: `http://${log.match(/"http": "(.+?)"/)[1]}`, stop, child });
+      if (!line.includes("\tready\t")) return;
+      const [http, admin] = ["http", "admin"].map((name) => log.match(`"${name}": "(.+?)"`)?.[1]);
+      resolve({ url: `http://${http}`, admin, stop, child });
     });
   });
 }
@@ -50,7 +52,7 @@ async function startRedis() {
     child.kill("SIGKILL");
     rmSync(directory, { recursive: true });
   }
-  return { client, stop };
+  return { client, stop, child };
 }
 
 async function listen(t, handler, onUpgrade) {

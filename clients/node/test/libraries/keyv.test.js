@@ -4,13 +4,16 @@
 // the libraries that the guide installs in bin/keyv-libraries, and with Keyv 5 in bin/keyv.
 
 const assert = require("node:assert/strict");
+const { execFileSync } = require("node:child_process");
+const { once } = require("node:events");
 const { readFileSync } = require("node:fs");
 const { createRequire } = require("node:module");
 const path = require("node:path");
 const { after, afterEach, before, beforeEach, describe, test } = require("node:test");
+const { setTimeout: sleep } = require("node:timers/promises");
 const { KlatchCaches } = require("connect-klatch/cache");
 const { DOWN, gate, startProcess, until } = require("../cache-process.js");
-const { send, startNode, startRedis } = require("../site.js");
+const { BINARY, send, startNode, startRedis } = require("../site.js");
 
 const library = createRequire(path.join(__dirname, "../../../../bin/keyv-libraries/"));
 const formerLibrary = createRequire(path.join(__dirname, "../../../../bin/keyv/"));
@@ -25,7 +28,7 @@ const nest = { ...library("@nestjs/common"), ...library("@nestjs/core"), ...libr
 
 let node, redis;
 const cleanups = [];
-before(async () => ([node, redis] = await Promise.all([startNode(), startRedis()])));
+before(async () => ([node, redis] = await Promise.all([startNode("--admin=127.0.0.1:0"), startRedis()])));
 after(async () => {
   for (const cleanup of cleanups) await cleanup();
   node.stop();
@@ -45,6 +48,32 @@ const BACKENDS = {
     return { store, middleware: (req, res, next) => next() };
   },
 };
+
+// Each starts a server that a test may break, and returns its process and an adapter.
+const BREAKABLE = {
+  async klatch(t) {
+    const { url, stop, child } = await startNode();
+    const caches = new KlatchCaches({ application: "shop", nodes: url, logger: { info() {}, warn() {} } });
+    t.after(() => (caches.close(), stop()));
+    return { child, store: caches.createKeyvStore("default") };
+  },
+  async Redis(t) {
+    const { client, stop, child } = await startRedis();
+    client.on("error", () => {});
+    const store = new KeyvRedis({ socket: client.options.socket }, { throwOnErrors: true });
+    await store.getClient();
+    store.client.removeAllListeners("error").on("error", () => {}); // a lost connection belongs to no call
+    t.after(stop);
+    return { child, store };
+  },
+};
+
+/** Runs the lines with which the guide creates its Keyv. */
+function keyvOfTheGuide(caches) {
+  const guide = readFileSync(path.join(__dirname, "../../../../docs/frameworks/express.md"), "utf8");
+  const setup = /^export const cacheStore[^]*?\n\n/m.exec(guide)[0].replaceAll("export ", "");
+  return new Function("Keyv", "caches", `${setup} return keyv;`)(Keyv, caches);
+}
 
 /** Starts a NestJS server whose GET /titles/:id is cached by CacheInterceptor, and whose PUT evicts it. */
 async function startNest(t, db, stores, middleware) {
@@ -110,6 +139,73 @@ for (const [name, connect] of Object.entries(BACKENDS)) {
         const keyv = new Version({ store: connect(Adapter).store, namespace: "many" });
         await keyv.set("present", 1);
         assert.deepEqual(await keyv.deleteMany(["present", "absent"]), want);
+      }
+    });
+
+    test("a revocation and a limit hold through a pause, and every call fails in an outage", async (t) => {
+      const { child, store } = await BREAKABLE[name](t);
+      const keyv = keyvOfTheGuide({ createKeyvStore: () => store });
+      const cache = createCache({ stores: [keyv] });
+      await keyv.set("revoked", true);
+      await keyv.set("guesses", 5);
+
+      child.kill("SIGSTOP");
+      const reads = Promise.all([keyv.get("revoked"), keyv.get("guesses"), keyv.get("absent")]);
+      await sleep(1_600); // longer than a read with a load waits
+      child.kill("SIGCONT");
+      assert.deepEqual(await reads, [true, 5, undefined]);
+
+      child.kill("SIGKILL");
+      await once(child, "exit");
+      const calls = [keyv.get("revoked"), keyv.has("revoked"), cache.set("k", 1), cache.del("revoked"), cache.clear()];
+      const results = await Promise.allSettled(calls);
+      assert.deepEqual(
+        results.map(({ status }) => status),
+        calls.map(() => "rejected"),
+      );
+    });
+
+    test("a new code is stored after the holder of another library's lock has deleted the old one", async () => {
+      const [waiter, holder] = [connect(), connect()];
+      const [a, b] = [waiter, holder].map(({ store }) => new Keyv({ store, namespace: "codes" }));
+      await Promise.all([b.set("settings", "any"), b.set("code", "old")]);
+      const [arrived, released] = [gate(), gate()];
+      const request = waiter.middleware({}, {}, async () => {
+        assert.equal(await a.get("settings"), "any");
+        arrived.open();
+        await released;
+        assert.equal(await a.get("code"), undefined);
+        await a.set("code", "new");
+      });
+      await arrived;
+      await b.delete("code");
+      released.open();
+      await request;
+      assert.equal(await b.get("code"), "new");
+    });
+
+    test("a value without a TTL does not expire", async () => {
+      await new Keyv({ store: connect().store, namespace: "lasting" }).set("key", "value");
+      if (name === "Redis") {
+        const [key] = await redis.client.keys("lasting*");
+        assert.equal(await redis.client.ttl(key), -1);
+      } else {
+        const flags = [`--admin=${node.admin}`, "--application=shop", "--cache=default", "--prefix=lasting"];
+        const report = execFileSync(BINARY, ["cache", "get", ...flags, "key"], { env: {}, encoding: "utf8" });
+        assert.match(report, /does not expire/);
+      }
+    });
+
+    test(`the iterator ${name === "Redis" ? "lists the keys" : "says why there is none"}`, async () => {
+      for (const [Version, Adapter] of [
+        [Keyv, KeyvRedis],
+        [Keyv5, KeyvRedis5],
+      ]) {
+        const keyv = new Version({ store: connect(Adapter).store, namespace: `listed-${Version === Keyv}` });
+        await keyv.set("key", 1);
+        const list = async () => Array.fromAsync(keyv.iterator());
+        if (name === "Redis") assert.deepEqual(await list(), [["key", 1]]);
+        else await assert.rejects(list, /know only their hashes/);
       }
     });
 
@@ -188,18 +284,9 @@ test("one adapter cannot serve two namespaces", () => {
   }
 });
 
-test("the iterator says why there is none", async () => {
-  for (const Version of [Keyv, Keyv5]) {
-    const keyv = new Version({ store: BACKENDS.klatch().store });
-    await assert.rejects(async () => Array.fromAsync(keyv.iterator()), /know only their hashes/);
-  }
-});
-
 test("with the guide's setup, no failed call reports success", async (t) => {
-  const guide = readFileSync(path.join(__dirname, "../../../../docs/frameworks/express.md"), "utf8");
-  const setup = /^export const cacheStore[^]*?\n\n/m.exec(guide)[0].replaceAll("export ", "");
   const p = await startProcess(t, node);
-  const keyv = new Function("Keyv", "caches", `${setup} return keyv;`)(Keyv, p.caches);
+  const keyv = keyvOfTheGuide(p.caches);
   const { cache } = await startNest(t, {}, [keyv], p.caches.middleware());
   await cache.set("revoked", true);
   p.fault = () => DOWN;
