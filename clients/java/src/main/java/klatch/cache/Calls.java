@@ -29,6 +29,7 @@ final class Calls implements AutoCloseable {
     /** The extra time for each attempt of a write, since the node waits three seconds for an unreachable peer. */
     static final Duration WRITE_SLACK = Duration.ofSeconds(2);
 
+    private static final long TICK_MILLIS = 400;
     private static final ThreadFactory FACTORY = Threads.named("klatch-cache", Calls.class.getClassLoader());
 
     /** How long a read waits for a call before it goes on without it. Only tests change this field. */
@@ -51,6 +52,8 @@ final class Calls implements AutoCloseable {
         this.client = client;
         this.application = application;
         timer.setRemoveOnCancelPolicy(true);
+        // The timer's thread wakes whenever a new task is due first. With this one ahead, no call's deadline is.
+        timer.scheduleWithFixedDelay(() -> {}, TICK_MILLIS, TICK_MILLIS, MILLISECONDS);
         pools.add(timer);
     }
 
