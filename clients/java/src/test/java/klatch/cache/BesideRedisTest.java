@@ -83,6 +83,7 @@ import reactor.core.scheduler.Schedulers;
 
 /** Each test expects the same of klatch as of Spring Data Redis. */
 class BesideRedisTest extends RedisFixture {
+    private static final long NEVER = Long.MAX_VALUE;
     private static final Map<Store, Pair> SERVERS = new EnumMap<>(Store.class);
 
     private final String key = UUID.randomUUID().toString();
@@ -122,6 +123,11 @@ class BesideRedisTest extends RedisFixture {
         @CachePut(cacheNames = "prices", key = "#p0")
         public Object put(String key, Object value) {
             return value;
+        }
+
+        @CachePut(cacheNames = "prices", key = "#p0")
+        public Mono<String> putLater(String key, String value) {
+            return Mono.just(value).publishOn(Schedulers.parallel());
         }
     }
 
@@ -201,7 +207,59 @@ class BesideRedisTest extends RedisFixture {
         assertEquals("new", prices.get(key, () -> "new"));
     }
 
-    /** Runs steps in a transaction, or after a savepoint, and rolls them back. */
+    @ParameterizedTest
+    @EnumSource
+    void reactivePutThatFollowsAnotherServersIsStored(Store store) {
+        Prices other = SERVERS.get(store).b().getBean(Prices.class);
+        for (int i = 0; i < 30; i++) {
+            String value = "value" + i;
+            Mono.defer(() -> other.putLater(key, "earlier"))
+                    .then(Mono.defer(() -> prices(store).putLater(key, value)))
+                    .subscribeOn(Schedulers.parallel())
+                    .block();
+            assertEquals(value, b(store).get(key, String.class));
+        }
+    }
+
+    @ParameterizedTest
+    @EnumSource
+    void withoutATtlOnlyKlatchsLoadsExpire(Store store) throws Exception {
+        a(store).put("put" + key, "value");
+        a(store).putIfAbsent("absent" + key, "value");
+        prices(store).put("annotated" + key, "value");
+        CacheJobs.job(() -> {
+            assertNull(a(store).get("missed" + key));
+            a(store).put("missed" + key, "value");
+        });
+        for (String written : List.of("put", "absent", "annotated", "missed")) {
+            assertEquals(NEVER, minutesLeft(store, written + key), written);
+        }
+
+        prices(store).get("cacheable" + key, () -> "value");
+        prices(store).getOnce("sync" + key, () -> "value");
+        a(store).get("loader" + key, () -> "value");
+        for (String loaded : List.of("cacheable", "sync", "loader")) {
+            until(() -> b(store).get(loaded + key) != null); // a fill may follow its read
+            assertEquals(store == Store.KLATCH ? 10 : NEVER, minutesLeft(store, loaded + key), loaded);
+        }
+    }
+
+    /** Returns the minutes until a key expires, rounded up, or {@link #NEVER}. */
+    private static long minutesLeft(Store store, String key) throws Exception {
+        if (store == Store.REDIS) {
+            try (var client = redis.connect()) {
+                long seconds = client.ttl("prices::" + key);
+                return seconds == -1 ? NEVER : Math.ceilDiv(seconds, 60);
+            }
+        }
+        String report = node.cli("cache", "get", "--application=shop", "--cache=prices", key);
+        if (report.endsWith("does not expire")) {
+            return NEVER;
+        }
+        String left = report.substring(report.lastIndexOf(' ') + 1);
+        return Math.ceilDiv(Duration.parse("PT" + left).toSeconds(), 60);
+    }
+
     @ParameterizedTest
     @EnumSource(Store.class)
     void loginThatThrowsInItsTransactionStillCountsItsFailures(Store store) {
@@ -246,6 +304,7 @@ class BesideRedisTest extends RedisFixture {
         }
     }
 
+    /** Runs steps in a transaction, or after a savepoint, and rolls them back. */
     private static void rollBack(Consumer<Runnable> transaction, Runnable steps) {
         assertThrows(
                 CancellationException.class,
@@ -360,6 +419,11 @@ class BesideRedisTest extends RedisFixture {
     void jobSharesALargeValue(Store store, int bytes) {
         a(store).put(key, new byte[bytes]);
         assertArrayEquals(new byte[bytes], b(store).get(key, byte[].class));
+        CacheJobs.job(() -> {
+            assertNull(a(store).get("missed" + key));
+            a(store).put("missed" + key, new byte[bytes]);
+        });
+        assertArrayEquals(new byte[bytes], b(store).get("missed" + key, byte[].class));
     }
 
     @ParameterizedTest

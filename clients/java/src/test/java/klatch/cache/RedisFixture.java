@@ -1,9 +1,7 @@
 package klatch.cache;
 
-import java.net.InetAddress;
-import java.net.ServerSocket;
 import java.nio.file.Path;
-import java.util.List;
+import java.time.Duration;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
@@ -12,15 +10,14 @@ import org.springframework.cache.Cache;
 import org.springframework.cache.CacheManager;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
+import org.springframework.core.env.Environment;
 import org.springframework.data.redis.connection.RedisStandaloneConfiguration;
+import org.springframework.data.redis.connection.jedis.JedisClientConfiguration;
 import org.springframework.data.redis.connection.jedis.JedisConnectionFactory;
-import redis.clients.jedis.Jedis;
-import redis.clients.jedis.exceptions.JedisConnectionException;
 
 /** Also runs Redis, so that a test can compare klatch with the manager that Spring Boot creates for Spring Data Redis. */
 abstract class RedisFixture extends SpringCacheFixture {
-    private static Process redis;
-    private static int port;
+    static TestRedis redis;
 
     enum Store {
         REDIS,
@@ -38,32 +35,24 @@ abstract class RedisFixture extends SpringCacheFixture {
 
     static class Connection {
         @Bean
-        JedisConnectionFactory redisConnections() {
-            return new JedisConnectionFactory(new RedisStandaloneConfiguration("127.0.0.1", port));
+        JedisConnectionFactory redisConnections(Environment environment) {
+            int port = environment.getProperty("redis.port", Integer.class, redis.port);
+            var patient = JedisClientConfiguration.builder()
+                    .readTimeout(Duration.ofMinutes(1))
+                    .usePooling()
+                    .build();
+            return new JedisConnectionFactory(new RedisStandaloneConfiguration("127.0.0.1", port), patient);
         }
     }
 
     @BeforeAll
     static void startRedis(@TempDir Path directory) throws Exception {
-        try (var free = new ServerSocket(0, 1, InetAddress.getLoopbackAddress())) {
-            port = free.getLocalPort();
-        }
-        redis = new ProcessBuilder(List.of("redis-server", "--bind", "127.0.0.1", "--port", "" + port, "--save", ""))
-                .directory(directory.toFile())
-                .redirectOutput(directory.resolve("redis.log").toFile())
-                .start();
-        until(() -> {
-            try (var client = new Jedis("127.0.0.1", port)) {
-                return client.ping() != null;
-            } catch (JedisConnectionException e) {
-                return false;
-            }
-        });
+        redis = new TestRedis(directory);
     }
 
     @AfterAll
     static void stopRedis() {
-        redis.destroyForcibly().onExit().join();
+        redis.close();
     }
 
     static ConfigurableApplicationContext start(Store store, Class<?> configuration, String... properties) {

@@ -2,6 +2,9 @@ package klatch.cache;
 
 import static org.junit.jupiter.api.Assertions.assertFalse;
 
+import java.io.IOException;
+import java.net.URI;
+import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.List;
@@ -10,21 +13,22 @@ import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
 /** A process of $KLATCH_BINARY, with its store in memory unless it is the {@link #member} of a cluster. */
-final class TestNode implements AutoCloseable {
+final class TestNode implements TestServer {
+    private static final String BINARY = System.getenv().getOrDefault("KLATCH_BINARY", "../../bin/klatch");
+
     final String url;
     final String admin;
-    private final Process process;
+    private final ProcessBuilder command;
     private final Path log;
+    private Process process;
 
     TestNode(Path directory) throws Exception {
         this(directory, "--store=memory:", "--gossip=off");
     }
 
     private TestNode(Path directory, String... flags) throws Exception {
-        String binary = System.getenv().getOrDefault("KLATCH_BINARY", "../../bin/klatch");
         log = Files.createTempFile(directory, "klatch", ".log");
-        var command =
-                new ProcessBuilder(binary, "serve", "--http=127.0.0.1:0", "--admin=127.0.0.1:0", "--log.format=json");
+        command = new ProcessBuilder(BINARY, "serve", "--http=127.0.0.1:0", "--admin=127.0.0.1:0", "--log.format=json");
         command.command().addAll(List.of(flags));
         command.environment().keySet().removeIf(name -> name.startsWith("KLATCH_"));
         process = command.redirectErrorStream(true).redirectOutput(log.toFile()).start();
@@ -51,15 +55,42 @@ final class TestNode implements AutoCloseable {
         return address.group(1);
     }
 
-    /** Sends a signal, such as STOP or CONT. */
-    void signal(String name) throws Exception {
-        new ProcessBuilder("sh", "-c", "kill -" + name + " " + process.pid())
-                .start()
-                .waitFor();
+    /** Returns the value of a series, such as name{label="x"}, or 0 if there is none. */
+    double metric(String series) throws IOException {
+        try (var in = URI.create(admin + "/metrics").toURL().openStream()) {
+            return new String(in.readAllBytes(), StandardCharsets.UTF_8)
+                    .lines()
+                    .filter(line -> line.startsWith(series + " "))
+                    .mapToDouble(line -> Double.parseDouble(line.substring(series.length())))
+                    .sum();
+        }
+    }
+
+    /** Runs a command of the CLI against this node, and returns its output. */
+    String cli(String... arguments) throws Exception {
+        var cli = new ProcessBuilder(BINARY);
+        cli.command().addAll(List.of(arguments));
+        cli.command().add("--admin=" + URI.create(admin).getAuthority());
+        cli.environment().keySet().removeIf(name -> name.startsWith("KLATCH_"));
+        try (var out = cli.redirectErrorStream(true).start().getInputStream()) {
+            return new String(out.readAllBytes(), StandardCharsets.UTF_8).strip();
+        }
     }
 
     @Override
-    public void close() {
-        process.destroyForcibly().onExit().join();
+    public void start() throws Exception {
+        for (String listener : List.of("http", "admin", "gossip")) {
+            int flag = command.command().indexOf("--" + listener + "=127.0.0.1:0");
+            if (flag >= 0) {
+                command.command().set(flag, "--" + listener + "=" + awaitAddress(listener));
+            }
+        }
+        process = command.start();
+        awaitAddress("http");
+    }
+
+    @Override
+    public Process process() {
+        return process;
     }
 }
