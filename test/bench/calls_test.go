@@ -20,7 +20,7 @@ import (
 )
 
 var (
-	valueSizes = flag.String("value-sizes", fmt.Sprint("1000,", maxValueBytes), "`bytes` per value, for Calls")
+	valueSizes = flag.String("value-sizes", fmt.Sprint("1000,", maxValueBytes), "`bytes` per value, for Calls and CallsCPU")
 	callsStore = flag.String("store", "", "`URL` of an empty store for Calls; its login comes from the environment")
 )
 
@@ -114,12 +114,19 @@ var sessionScript = script{
 	},
 }
 
-func callScripts(b *testing.B, f framework) (scripts []script) {
+func parseValueSizes(b *testing.B) (sizes []int) {
 	for text := range strings.SplitSeq(*valueSizes, ",") {
 		size, err := strconv.Atoi(text)
 		if err != nil || size < 1 || size > maxValueBytes {
 			b.Fatalf("-value-sizes has %q, want a number from 1 to %d", text, maxValueBytes)
 		}
+		sizes = append(sizes, size)
+	}
+	return sizes
+}
+
+func callScripts(b *testing.B, f framework) (scripts []script) {
+	for _, size := range parseValueSizes(b) {
 		many := min(manyKeys, maxCallBytes/size)
 		scripts = append(scripts, calls{1, size}.valueScript(), calls{many, size}.valueScript())
 	}

@@ -72,3 +72,14 @@ func (f framework) start(b *testing.B, name, store string, pids []int, env ...st
 }
 
 func (f framework) warmUpTime() time.Duration { return time.Duration(f.warmUp * float64(*warmUpTime)) }
+
+// cpuSeconds returns the CPU time of a site's server. It leaves out a JVM's optimizing compiler, whose work would end
+// after a longer warm-up.
+func (f framework) cpuSeconds(b *testing.B, s cachingSite) float64 {
+	pid := s.servers[0].PID()
+	seconds := familyCPUSeconds(b, []int{pid})
+	if f.isJVM {
+		seconds -= compilerSeconds(b, pid)
+	}
+	return seconds
+}

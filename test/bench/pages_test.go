@@ -231,7 +231,8 @@ func compilerSeconds(b *testing.B, pid int) (sum float64) {
 	for _, thread := range threads {
 		stat, _ := thread.Stat() // zero if the thread has just exited
 		if strings.HasPrefix(stat.Comm, "C2 Compiler") {
-			sum += stat.CPUTime()
+			scheduled, _ := thread.Schedstat() // stat counts only whole ticks of 10 ms
+			sum += time.Duration(scheduled.RunningNanoseconds).Seconds()
 		}
 	}
 	if sum == 0 {

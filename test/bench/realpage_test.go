@@ -145,16 +145,6 @@ func (s *realSite) serveMix(b *testing.B, r reading) (misses int) {
 	return misses
 }
 
-// serverCPUSeconds leaves out a JVM's optimizing compiler, whose work would end after a longer warm-up.
-func (s *realSite) serverCPUSeconds(b *testing.B) float64 {
-	pid := s.servers[0].PID()
-	seconds := familyCPUSeconds(b, []int{pid})
-	if s.framework.isJVM {
-		seconds -= compilerSeconds(b, pid)
-	}
-	return seconds
-}
-
 // pageCosts has the means of a site's pages, with one element per round.
 type pageCosts struct {
 	roundTrips, milliseconds      []float64
@@ -164,7 +154,7 @@ type pageCosts struct {
 // measure adds a round of whole mixes, which takes at least turnTime.
 func (c *pageCosts) measure(b *testing.B, s *realSite, r reading) {
 	pagesBefore, loadsBefore, tripsBefore := s.pages, s.AllLoads(), s.link.roundTrips.Load()
-	serverBefore, storeBefore := s.serverCPUSeconds(b), familyCPUSeconds(b, s.store)
+	serverBefore, storeBefore := s.framework.cpuSeconds(b, s.cachingSite), familyCPUSeconds(b, s.store)
 	misses := 0
 	began := time.Now()
 	for time.Since(began) < turnTime {
@@ -172,7 +162,7 @@ func (c *pageCosts) measure(b *testing.B, s *realSite, r reading) {
 	}
 	took := time.Since(began)
 	pages := float64(s.pages - pagesBefore)
-	serverCPU := 1e6 * (s.serverCPUSeconds(b) - serverBefore) / pages
+	serverCPU := 1e6 * (s.framework.cpuSeconds(b, s.cachingSite) - serverBefore) / pages
 	storeCPU := 1e6 * (familyCPUSeconds(b, s.store) - storeBefore) / pages
 	c.roundTrips = append(c.roundTrips, float64(s.link.roundTrips.Load()-tripsBefore)/pages)
 	c.milliseconds = append(c.milliseconds, milliseconds(took)/pages)
