@@ -143,6 +143,18 @@ describe("a check", { timeout: 60_000 }, () => {
     assert.deepEqual([p.calls.check, p.calls.get], [undefined, 3]);
   });
 
+  test("lets its request load a key once after each of its invalidations", async (t) => {
+    const p = await start(t);
+    stopClock(t);
+    await p.request(async () => {
+      for (const value of [1, 2, 3]) {
+        assert.equal(await p.cache.get("k", () => value), value);
+        assert.equal(await p.cache.get("k", never), value);
+        await p.cache.invalidateAll();
+      }
+    });
+  });
+
   test("of the middleware serves all hits of a page, while other requests begin", async (t) => {
     const p = await start(t);
     stopClock(t);

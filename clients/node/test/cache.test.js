@@ -145,18 +145,6 @@ describe("the cache", { concurrency: 4, timeout: 60_000 }, () => {
     for (const p of [a, b]) assert.equal(await p.cache.get("x", () => "new"), "new");
   });
 
-  test("a request loads a key once after each of its invalidations", async (t) => {
-    const p = await startProcess(t);
-    p.hold = (operation) => operation === "check" && sleep(300); // so that each check covers three seconds
-    await p.request(async () => {
-      for (const value of [1, 2, 3]) {
-        assert.equal(await p.cache.get("k", () => value), value);
-        assert.equal(await p.cache.get("k", never), value);
-        await p.cache.invalidateAll();
-      }
-    });
-  });
-
   test("a check waits for the tenant's rate limit", async (t) => {
     const p = await startProcess(t);
     await p.cache.get("k", () => "cached");
