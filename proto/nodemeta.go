@@ -45,7 +45,8 @@ type NodeMeta struct {
 	StoreID string
 	// Store is the store's URL without the password. It is for display only; a file URL may be abbreviated.
 	Store string
-	// Application is set for a node embedded in a Go program. Such a node is not expected to return after a failure.
+	// Application is set for a node embedded in a Go program, or started by klatch run. Such a node is not expected to
+	// return after a failure.
 	Application bool
 	// Channels are those that the node receives. Peers open a stream to it only if there are any.
 	Channels Channels

@@ -18,6 +18,7 @@ import (
 	"go.uber.org/zap/zapcore"
 	"golang.org/x/time/rate"
 
+	"klatch/internal/config"
 	"klatch/internal/http/fastpath"
 	"klatch/internal/http/pace"
 	"klatch/internal/http/traffic"
@@ -27,6 +28,14 @@ import (
 	"klatch/internal/node"
 	"klatch/internal/platform"
 )
+
+// listenOrInherit returns the socket of a listener. Closing it leaves an inherited one open, for the next node.
+func listenOrInherit(cfg *config.Config, l config.Listener) (net.Listener, error) {
+	if inherited := cfg.Listeners[l.Key]; inherited != nil {
+		return net.FileListener(inherited)
+	}
+	return listen(cfg.Ref(l.Key), l.Address)
+}
 
 // listen binds the address of a setting, which is named as by config.Config.Ref.
 func listen(setting, address string) (net.Listener, error) {

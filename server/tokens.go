@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"go.uber.org/zap"
@@ -16,15 +17,18 @@ import (
 
 // watchTokens loads the token file, and reloads it whenever it changes.
 func (h *host) watchTokens(files *node.Reloader) error {
-	if h.Config.APITokens == "" {
+	if !h.Config.HasTokens() {
 		return nil
+	}
+	if h.Config.APITokens == "" {
+		return h.useTokens([][]byte{nil})
 	}
 	return files.Add(h.Config, "api-tokens", h.useTokens, node.File{Path: h.Config.APITokens, Read: secret.ReadFile})
 }
 
 // useTokens replaces the tokens that the API accepts.
 func (h *host) useTokens(texts [][]byte) error {
-	tokens, err := access.ParseTokens(texts[0])
+	tokens, err := access.ParseTokens(slices.Concat(texts[0], []byte("\n"+h.Config.OwnTokens)))
 	if err != nil {
 		return err
 	}
@@ -52,7 +56,7 @@ func (h *host) reportRefusals(ctx context.Context) {
 // otherwise. Without the check, a web page could reach such a listener's API through a local browser.
 func (h *host) namedHosts(key string, named func(host string) bool) func(string) bool {
 	for _, l := range h.Config.HTTPListeners() {
-		if l.Key == key && h.Config.APITokens == "" && config.IsLoopback(l.Address) {
+		if l.Key == key && !h.Config.HasTokens() && config.IsLoopback(l.Address) {
 			return named
 		}
 	}

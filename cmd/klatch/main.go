@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"klatch/bench"
+	"klatch/cmd/klatch/internal/supervisor"
 	"klatch/demo"
 	"klatch/internal/cli"
 	"klatch/internal/config"
@@ -60,6 +61,9 @@ func printError(err error) int {
 	out := output.New(os.Stderr, nil)
 	fmt.Fprintln(out, "klatch:", err)
 	out.Flush(maxFlush)
+	if failed, ok := errors.AsType[*supervisor.CommandError](err); ok {
+		return failed.Status
+	}
 	var usage cli.UsageError
 	if errors.As(err, &usage) || errors.Is(err, config.ErrInvalid) {
 		return exitUsage
@@ -107,7 +111,8 @@ Start with: klatch demo`,
 	root.SetVersionTemplate(versionLine())
 	root.Flags().Bool("version", false, "print the version") // declared explicitly so that cobra does not claim -v
 	addGroup(root, "Run nodes",
-		demo.Command(newServe, hasModule, outliveTerminal), newInit(), newServe(server.Options{}), newCheck())
+		demo.Command(newServe, hasModule, outliveTerminal), newRun(), newInit(), newServe(server.Options{}),
+		newCheck(), newRunNode())
 	addGroup(root, "Monitor a cluster", newStatus(), newTimeline(), newHealth(), newLogLevel())
 	addGroup(root, "Manage membership", newMembers(), newJoin(), newDrain())
 	data := addGroup(root, "Manage data", newSession(), newUser(), newTenant(), newCache(), newPurge(), newStore())

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"runtime"
+	"sync"
 	"syscall"
 	"time"
 
@@ -53,36 +54,45 @@ Flags (--store.user) override environment variables (KLATCH_STORE_USER), which o
 				texts["gossip"] = cfg.Gossip
 				return cli.WriteConfig(schema(), cmd.OutOrStdout(), texts)
 			}
-			if err := bypassProxyForPeers(&cfg); err != nil {
-				return err
-			}
-			limitMemory(&cfg)
-			signal.Ignore(syscall.SIGPIPE) // a closed log pipe must not kill the node
-			cfg.LiveLogLevel = new(zap.NewAtomicLevelAt(cfg.LogLevel))
-			logger, out := newLogger(os.Stderr, cfg.LiveLogLevel, cfg.LogFormat)
-			defer out.Flush(maxFlush)
-			logger = logger.With(zap.String("node", cfg.Name))
-			captureCouchbaseLog(logger)
-			if err := platform.SetTimerSlack(timerSlack); err != nil {
-				logger.Debug("keeping the default timer slack", zap.Error(err))
-			}
-			traces, err := newTraces(cmd.Context(), cfg.Name, logger)
-			if err != nil {
-				return err
-			}
-			if traces != nil {
-				cfg.Traces = traces
-				defer flushTraces(traces, logger)
-			}
-			access := output.New(os.Stdout, nil)
-			defer access.Flush(maxFlush)
-			cfg.Access = access
-			return serve(cmd.Context(), cfg, servers, logger)
+			return serveProcess(cmd.Context(), cfg, servers, func() {})
 		},
 	}
 	cmd.Flags().BoolVar(&printConfig, "print-config", false, "print the merged settings and exit")
 	return cli.AddAllSettings(schema(), cmd)
 }
+
+// serveProcess sets this process up for a node, and runs that until ctx is done. It calls settled once there is no point
+// in waiting for the node: it is ready, or its store is down, or it has been joining for maxSettle.
+func serveProcess(ctx context.Context, cfg config.Config, servers server.Options, settled func()) error {
+	if err := bypassProxyForPeers(&cfg); err != nil {
+		return err
+	}
+	limitMemory(&cfg)
+	signal.Ignore(syscall.SIGPIPE) // a closed log pipe must not kill the node
+	cfg.LiveLogLevel = new(zap.NewAtomicLevelAt(cfg.LogLevel))
+	logger, out := newLogger(os.Stderr, cfg.LiveLogLevel, cfg.LogFormat)
+	defer out.Flush(maxFlush)
+	logger = logger.With(zap.String("node", cfg.Name))
+	captureCouchbaseLog(logger)
+	if err := platform.SetTimerSlack(timerSlack); err != nil {
+		logger.Debug("keeping the default timer slack", zap.Error(err))
+	}
+	traces, err := newTraces(ctx, cfg.Name, logger)
+	if err != nil {
+		return err
+	}
+	if traces != nil {
+		cfg.Traces = traces
+		defer flushTraces(traces, logger)
+	}
+	access := output.New(os.Stdout, nil)
+	defer access.Flush(maxFlush)
+	cfg.Access = access
+	return serve(ctx, cfg, servers, settled, logger)
+}
+
+// maxSettle is longer than a node takes to join its cluster, unless something is wrong.
+const maxSettle = 5 * time.Second
 
 // timerSlack is how late a timer may fire. Whenever a request wakes the node, the Go runtime's monitor thread resumes
 // sleeping for 20 µs at a time, which caused half of a lightly loaded node's wake-ups. Network I/O is not delayed.
@@ -92,7 +102,7 @@ const timerSlack = time.Millisecond
 // which cost 10% of CPU time under load. The ballast is never written, so it uses no physical memory.
 const heapFloor = 32 << 20
 
-func serve(ctx context.Context, cfg config.Config, servers server.Options, logger *zap.Logger) error {
+func serve(ctx context.Context, cfg config.Config, servers server.Options, settled func(), logger *zap.Logger) error {
 	floor := make([]byte, heapFloor)
 	defer runtime.KeepAlive(floor)
 	ctx, cancel := context.WithCancel(ctx)
@@ -106,9 +116,11 @@ func serve(ctx context.Context, cfg config.Config, servers server.Options, logge
 	defer time.AfterFunc(maxStart, manager.started).Stop()
 	context.AfterFunc(ctx, manager.stopping)
 	defer manager.stopping() // the node may stop on its own, or before AfterFunc runs
+	settled = sync.OnceFunc(settled)
+	defer time.AfterFunc(maxSettle, settled).Stop()
 	for again := true; again; {
 		var err error
-		if again, err = runNode(ctx, cfg, server.New(servers), hangups, manager, logger); err != nil {
+		if again, err = runNode(ctx, cfg, server.New(servers), hangups, manager, settled, logger); err != nil {
 			return err
 		}
 		cfg.StoreReplaced = again
@@ -121,7 +133,7 @@ func serve(ctx context.Context, cfg config.Config, servers server.Options, logge
 // node's in-memory state is tied to one store, so the caller must then start a new node.
 func runNode(
 	ctx context.Context, cfg config.Config, servers *server.Server,
-	hangups <-chan os.Signal, manager *systemd, logger *zap.Logger,
+	hangups <-chan os.Signal, manager *systemd, settled func(), logger *zap.Logger,
 ) (again bool, err error) {
 	n, err := node.Start(ctx, cfg, node.ServersOf(servers), release, logger)
 	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
@@ -131,10 +143,13 @@ func runNode(
 		return false, err
 	}
 	logURLs(logger, &cfg, n.Address)
+	if n.ID() == "" { // it has not reached its store
+		settled()
+	}
 	ended := make(chan struct{})
 	defer close(ended)
 	go func() {
-		unready := time.NewTicker(50 * time.Millisecond)
+		unready := time.NewTicker(10 * time.Millisecond)
 		defer unready.Stop()
 		for replaced := n.StoreReplaced(); ; {
 			select {
@@ -142,6 +157,7 @@ func runNode(
 				if ready, _ := n.Ready(); ready {
 					unready.Stop()
 					manager.started()
+					settled()
 				}
 			case <-hangups:
 				manager.reload(n.Reload)

@@ -31,7 +31,7 @@ func TestServeHandsOverIfItIsStoppedDuringItsStart(t *testing.T) {
 	stopped, stop := context.WithCancel(t.Context())
 	stop()
 	core, logs := observer.New(zap.InfoLevel)
-	if err := serve(stopped, cfg, server.Options{}, zap.New(core)); err != nil {
+	if err := serve(stopped, cfg, server.Options{}, func() {}, zap.New(core)); err != nil {
 		t.Fatal(err)
 	}
 	if want := "the restart of the cluster"; logs.FilterMessageSnippet(want).Len() == 0 {

@@ -56,7 +56,7 @@ func TestServeNotifiesSystemd(t *testing.T) {
 	expectState, config := listenAsSystemd(t), nodeInMemory(t)
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
-	go func() { ended <- serve(ctx, config, server.Options{}, zap.NewNop()) }()
+	go func() { ended <- serve(ctx, config, server.Options{}, func() {}, zap.NewNop()) }()
 
 	expectState("READY=1")
 	if err := syscall.Kill(syscall.Getpid(), syscall.SIGHUP); err != nil {
@@ -75,7 +75,7 @@ func TestServeNotifiesSystemdOfFailedStart(t *testing.T) {
 	expectState, config := listenAsSystemd(t), nodeInMemory(t)
 	config.Store = "unknown:" // the node fails to start
 
-	if err := serve(t.Context(), config, server.Options{}, zap.NewNop()); err == nil {
+	if err := serve(t.Context(), config, server.Options{}, func() {}, zap.NewNop()); err == nil {
 		t.Fatal("serve() with an unknown store succeeded, want an error")
 	}
 	expectState("STOPPING=1")

@@ -41,6 +41,9 @@ func (c *Client) Command(cmd *cobra.Command, run Action) *cobra.Command {
 		if err := refuseEmptyFlag(cmd.Flags(), "tenant"); err != nil { // or the command would act on the default one
 			return err
 		}
+		if err := c.useRun(cmd.Flags().Changed("admin")); err != nil {
+			return err
+		}
 		if !strings.Contains(c.Base, "://") {
 			c.mayNeedTLS = c.TLS.scheme() == "http" && config.IsRemote(c.Base)
 			c.Base = c.TLS.scheme() + "://" + c.Base

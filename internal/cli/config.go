@@ -18,6 +18,8 @@ import (
 
 	"klatch/internal/config"
 	"klatch/internal/platform/userfile"
+	"klatch/internal/secret"
+	"klatch/store/postgres/databaseurl"
 )
 
 const (
@@ -30,9 +32,10 @@ const SuppliedPrefix = "KLATCH_INIT_"
 
 // notSettings lists the KLATCH_ environment variables that are not settings.
 var notSettings = map[string]bool{
-	"KLATCH_PARENT_FD": true, // set by klatch demo for its nodes
-	TokenFileEnv:       true, // used by the client commands
-	storePasswordEnv:   true, // not a setting, because --print-config must not show it
+	"KLATCH_PARENT_FD":  true, // set by klatch demo for its nodes
+	TokenFileEnv:        true, // used by the client commands
+	storePasswordEnv:    true, // not a setting, because --print-config must not show it
+	secret.VariableName: true, // likewise
 
 	// The clients for application servers read these, and may share a node's environment.
 	"KLATCH_NODES": true, "KLATCH_TOKEN": true, caEnv: true, "KLATCH_DISCOVERY": true,
@@ -59,8 +62,12 @@ func ReadConfigTexts(cmd *cobra.Command, schema config.Schema) (config.Config, m
 		unreadable = fmt.Errorf("--config: %w", unreadable)
 	}
 	contents, problems := readSettings(schema, cmd.Flags(), path, text)
-	cfg, err := schema.Parse(contents.Merged, append(problems, unreadable, refuseEmptyFlag(cmd.Flags(), "config"))...)
-	cfg.StorePassword = config.Secret(os.Getenv(storePasswordEnv))
+	cfg, err := schema.Build(func(cfg *config.Config) []error {
+		cfg.ClusterSecret = secret.Variable(os.Getenv(secret.VariableName))
+		cfg.StorePassword = config.Secret(os.Getenv(storePasswordEnv))
+		problems = append(problems, takeURLPassword(cmd.Flags(), cfg, contents.Merged))
+		return append(problems, unreadable, refuseEmptyFlag(cmd.Flags(), "config"))
+	}, contents.Merged)
 	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() { // a pipe can be read only once
 		cfg.File = config.NewFile(path, contents, func(text []byte) (config.Contents, error) {
 			contents, problems := readSettings(schema, cmd.Flags(), path, text)
@@ -69,6 +76,26 @@ func ReadConfigTexts(cmd *cobra.Command, schema config.Schema) (config.Config, m
 		})
 	}
 	return cfg, maps.Clone(contents.Merged), err
+}
+
+// convertStoreVariable converts the value of KLATCH_STORE, which may be an application's DATABASE_URL. Unlike a flag,
+// a variable may hold a password, because other users cannot see it.
+func convertStoreVariable(text string) (url, password string) {
+	return databaseurl.Convert(strings.TrimSpace(text))
+}
+
+// takeURLPassword gives cfg the password in KLATCH_STORE, unless a flag names the store.
+func takeURLPassword(flags *pflag.FlagSet, cfg *config.Config, texts map[string]string) error {
+	_, password := convertStoreVariable(cmp.Or(os.Getenv(variable("store")), os.Getenv(variable("store.url"))))
+	if password == "" || flags.Changed("store") {
+		return nil
+	}
+	if texts["store.password-file"] != "" || (cfg.StorePassword != "" && string(cfg.StorePassword) != password) {
+		return fmt.Errorf("the URL in KLATCH_STORE has a password, and %s or --store.password-file another: keep one",
+			storePasswordEnv)
+	}
+	cfg.StorePassword = config.Secret(password)
+	return nil
 }
 
 // readSettings merges raw settings from the flags, the environment and the text of the file at path, in that order of
@@ -123,6 +150,9 @@ func readSettings(
 			continue
 		}
 		key := variables[name]
+		if key == "store.url" {
+			text, _ = convertStoreVariable(text)
+		}
 		if other, twice := setBy[key]; twice && other != name && texts[key] != text {
 			problems = append(problems,
 				fmt.Errorf("environment: %s and %s are the same setting: keep one", other, name))

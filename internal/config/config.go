@@ -12,6 +12,7 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -24,6 +25,7 @@ import (
 	"klatch/internal/platform/disk"
 	"klatch/internal/record"
 	"klatch/internal/record/quota"
+	"klatch/internal/secret"
 	"klatch/internal/sessiondb"
 	"klatch/internal/sessiondb/rules"
 	"klatch/internal/sessionhttp"
@@ -68,11 +70,13 @@ type Config struct {
 	Join              []string
 	Cluster           string
 	SecretFile        string
+	ClusterSecret     secret.Variable // replaces SecretFile; not a setting, like StorePassword
 
 	TLSCert     []string
 	TLSKey      []string
 	TLSClientCA string
 	APITokens   string
+	OwnTokens   string // more lines for the file APITokens, which may be unset; those of klatch run
 	Insecure    []string
 
 	Session SessionConfig
@@ -89,6 +93,10 @@ type Config struct {
 	SessionsOf rules.Application
 
 	Application bool // the node is embedded in a Go program; see proto.NodeMeta
+	// Transient means that the node comes and goes with an application, so nobody waits for it after a failure.
+	Transient bool
+	// Listeners has sockets that another process has bound, by the key of the setting that they replace.
+	Listeners map[string]*os.File
 	// FieldOf returns the Go expression by which such a program gives the setting with this key; see Ref.
 	FieldOf func(key string) string
 
@@ -282,6 +290,9 @@ func IsLoopback(address string) bool {
 	return address == "localhost" || net.ParseIP(address).IsLoopback()
 }
 
+// HasTokens reports whether the API requires tokens.
+func (c *Config) HasTokens() bool { return c.APITokens != "" || c.OwnTokens != "" }
+
 // Peered reports whether the store is embedded in the nodes.
 func (c *Config) Peered() bool { return strings.HasPrefix(c.Store, "cluster:") }
 
@@ -303,6 +314,12 @@ func (c *Config) conflicts() (all problemList) {
 	if c.Peered() && c.Gossip == "" {
 		all.addf("%s=cluster:DIR needs %s, because the nodes replicate the data: "+
 			"list the nodes that hold it in %s", c.Ref("store"), c.Ref("gossip"), c.Ref("join"))
+	}
+	if c.ClusterSecret != "" && c.SecretFile != "" {
+		all.addf("%s and %s are both set: keep one", secret.VariableName, c.Ref("secret-file"))
+	}
+	if c.ClusterSecret != "" && c.Peered() {
+		all.addf("%s=cluster:DIR keeps its secret in a file: unset %s", c.Ref("store"), secret.VariableName)
 	}
 	if len(c.StoreBootstrap) > 0 && !c.Peered() {
 		all.addf("%s needs %s=cluster:DIR", c.Ref("store.bootstrap"), c.Ref("store"))

@@ -2,7 +2,10 @@ package config
 
 import (
 	"crypto/rand"
+	"crypto/sha256"
+	"fmt"
 	"net"
+	"os"
 	"strings"
 
 	"klatch/internal/setting"
@@ -51,7 +54,7 @@ func (c *Config) SeedsInStore() bool {
 
 // SecretInStore reports whether the store holds the cluster secret.
 func (c *Config) SecretInStore() bool {
-	return c.Gossip != "" && c.SecretPath() == "" && StoreServers(c.Store) != nil
+	return c.Gossip != "" && c.SecretPath() == "" && c.ClusterSecret == "" && StoreServers(c.Store) != nil
 }
 
 // instanceName returns the default name of a node that may share its host with others. They differ in their client
@@ -68,4 +71,19 @@ func (c *Config) instanceName() string {
 		}
 	}
 	return nameOfHost(hostName() + "-" + suffix)
+}
+
+// NameOfPlace returns a name for the node that listens on a local address of this host. Host names alone are not unique:
+// some platforms call each instance localhost. A container that restarts in the same place gets the same name, which
+// tells it that its predecessor is dead, so it need not wait for that node's registration to expire.
+func NameOfPlace(address string) string {
+	boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // only Linux has one
+	place := []string{hostName(), address, string(boot)}
+	interfaces, _ := net.InterfaceAddrs() // the other parts may suffice
+	for _, a := range interfaces {
+		if network, ok := a.(*net.IPNet); ok && !network.IP.IsLinkLocalUnicast() { // those follow a random MAC address
+			place = append(place, a.String())
+		}
+	}
+	return fmt.Sprintf("%.23s-%.4x", hostName(), sha256.Sum256([]byte(strings.Join(place, " "))))
 }

@@ -61,6 +61,9 @@ func checkEmbedded(c *config.Config, secrets []secret.Secret) error {
 // checkSecretFile returns the cluster secrets, if their file exists. It returns an error if the node could neither load
 // nor obtain them.
 func checkSecretFile(c *config.Config) ([]secret.Secret, error) {
+	if c.ClusterSecret != "" {
+		return c.ClusterSecret.Load()
+	}
 	file, others := c.SecretPath(), c.Others()
 	if file == "" {
 		return nil, nil

@@ -21,6 +21,10 @@ import (
 // loadSecrets returns the cluster secrets and the file that persists them. If the file is missing and the node has no
 // seeds, it generates the first secret. A node without a file gets a random secret; see also discovery.
 func loadSecrets(ctx context.Context, cfg *config.Config, logger *zap.Logger) ([]secret.Secret, keyring.Keeper, error) {
+	if cfg.ClusterSecret != "" {
+		secrets, err := cfg.ClusterSecret.Load()
+		return secrets, cfg.ClusterSecret, config.Invalid(err)
+	}
 	file, others := cfg.SecretPath(), cfg.Others()
 	if file == "" {
 		return []secret.Secret{secret.New()}, nil, nil

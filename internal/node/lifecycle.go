@@ -135,7 +135,8 @@ func (n *Node) start(ctx context.Context, release string) error {
 	}
 	n.loadSettings()
 	meta := &proto.NodeMeta{ // the store and the modules add to it
-		Application: n.config.Application, Release: release, Settings: n.settings.Load().Digest(),
+		Application: n.config.Application || n.config.Transient,
+		Release:     release, Settings: n.settings.Load().Digest(),
 		HTTP: n.servers.Address("http"), Admin: n.servers.Address("admin"),
 	}
 	if err := n.openStorage(ctx, keys, meta); err != nil {

@@ -102,10 +102,13 @@ func (n *Node) claimName(ctx context.Context) error {
 	return nil
 }
 
+// ErrNameTaken stops a node whose name belongs to another live node.
+var ErrNameTaken = errors.New(health.NameTaken.Name)
+
 func (n *Node) nameTaken(other proto.NodeRecord) error {
-	return fmt.Errorf("%s: the live node at %s is also named %s: start this node with another %s, "+
+	return fmt.Errorf("%w: the live node at %s is also named %s: start this node with another %s, "+
 		"or stop the other one first",
-		health.NameTaken.Name, other.Address, n.config.Name, n.config.Ref("name"))
+		ErrNameTaken, other.Address, n.config.Name, n.config.Ref("name"))
 }
 
 // join connects the services to the peers, and registers the node in the store.

@@ -92,6 +92,8 @@ func (r reachability) diagnose(n liveness.Node) string {
 		return n.Name + " has gossip turned off: " + listenAdvice + " there" + oneHostAdvice
 	case own.Port() == 0:
 		advice = "this node has gossip turned off: " + listenAdvice + oneHostAdvice
+	case errors.Is(err, cluster.ErrOtherKey) && r.config.ClusterSecret != "":
+		advice = "it has a different cluster secret: give all nodes the same " + secret.VariableName
 	case errors.Is(err, cluster.ErrOtherKey):
 		advice = "it has a different cluster secret, and this node has " + r.secretSource() +
 			": give all nodes the same secret file, or, with a network store, give none of them one"

@@ -24,7 +24,7 @@ func (p *port) Serve() error {
 		Login: p.login, Tenant: p.usage, Topology: p.topology, BlameCPU: p.host.Node.BlameCPU,
 		Logger: p.host.RequestLogger, Buffers: p.host.Buffers, Unsupported: &p.counters.unsupported, Hub: &p.hub,
 	}
-	if p.host.Config.APITokens == "" {
+	if !p.host.Config.HasTokens() {
 		options.Values = p.values
 	}
 	p.server = resp.New(options)

@@ -38,8 +38,8 @@ type connector struct {
 func parse(url string) (store.Connector, error) {
 	_, rest, _ := strings.Cut(url, "://")
 	if hasPassword(rest) {
-		return nil, fmt.Errorf("%w: the URL must not hold a password, which logs and process lists would show: %s",
-			store.ErrInvalid, whereCredentials)
+		return nil, fmt.Errorf("%w: the URL must not hold a password, which logs and process lists would show: "+
+			"put the whole URL in KLATCH_STORE, or %s", store.ErrInvalid, whereCredentials)
 	}
 	if rest == "" {
 		return nil, fmt.Errorf("%w: use postgres://HOST/DATABASE", store.ErrInvalid) // the text may be a password

@@ -164,6 +164,9 @@ func (r *Rotation) change(ctx context.Context, c Change) changeReply {
 func (r *Rotation) apply(c Change) error {
 	r.saving.Lock()
 	defer r.saving.Unlock()
+	if fixed, ok := r.opts.Keeper.(secret.Variable); ok { // nodes that start later could not join
+		return fixed.Save(nil)
+	}
 	secrets, err := c.apply(r.Secrets())
 	if err == nil {
 		err = r.set(secrets)

@@ -4,8 +4,8 @@
 // the roll once it has met another server, and strikes its name when it stops gracefully. A name without a member is
 // that of a failed node, until the node returns or an operator removes it.
 //
-// A server that has always been alone does not sign, and neither does a Go application. Either may get a new name at
-// each start, as a container does.
+// A server that has always been alone does not sign, and neither does the node of a Go application or of klatch run.
+// Each may get a new name at each start, as a container does.
 package roll
 
 import (
