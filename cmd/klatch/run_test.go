@@ -56,7 +56,8 @@ func TestRunKeepsTwoNodesApartAndInOneCluster(t *testing.T) {
 		if info, err := os.Stat(file); err != nil || info.Mode() != 0o600 {
 			t.Errorf("%s: got %v, %v, want a private file", file, info, err)
 		}
-		if out, status := m.klatch("status", "--admin", strings.TrimSuffix(filepath.Base(file), ".token")); status != 0 {
+		address := strings.TrimSuffix(filepath.Base(file), ".token")
+		if out, status := m.klatch("status", "--admin", address); status != 0 {
 			t.Errorf("klatch status for %s: got %d, %q, want success", file, status, out)
 		}
 	}
@@ -120,7 +121,8 @@ func TestRunEndsAsAKilledCommandHas(t *testing.T) {
 }
 
 func TestRunLetsLeftoversFinishBeforeTheNodeStops(t *testing.T) {
-	r := newMachine(t).start(`exec 4<&0; (trap 'echo TERM; read line <&4; exit' TERM; `+untilSignal+`) & wait`, inMemory)
+	script := `exec 4<&0; (trap 'echo TERM; read line <&4; exit' TERM; ` + untilSignal + `) & wait`
+	r := newMachine(t).start(script, inMemory)
 	r.wantLine("armed")
 	r.cmd.Process.Signal(syscall.SIGTERM)
 	r.wantLine("TERM")

@@ -183,7 +183,8 @@ func (r *running) node() (pid int) {
 		for _, list := range lists {
 			children, _ := os.ReadFile(list)
 			for child := range strings.FieldsSeq(string(children)) {
-				if args, _ := os.ReadFile("/proc/" + child + "/cmdline"); strings.Contains(string(args), runNodeCommand) {
+				args, _ := os.ReadFile("/proc/" + child + "/cmdline")
+				if strings.Contains(string(args), runNodeCommand) {
 					pid, _ = strconv.Atoi(child)
 				}
 			}

@@ -61,8 +61,8 @@ Flags (--store.user) override environment variables (KLATCH_STORE_USER), which o
 	return cli.AddAllSettings(schema(), cmd)
 }
 
-// serveProcess sets this process up for a node, and runs that until ctx is done. It calls settled once there is no point
-// in waiting for the node: it is ready, or its store is down, or it has been joining for maxSettle.
+// serveProcess sets this process up for a node, and runs that until ctx is done. It calls settled once there is no
+// point in waiting for the node: it is ready, or its store is down, or it has been joining for maxSettle.
 func serveProcess(ctx context.Context, cfg config.Config, servers server.Options, settled func()) error {
 	if err := bypassProxyForPeers(&cfg); err != nil {
 		return err

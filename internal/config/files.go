@@ -85,9 +85,9 @@ func (c *Config) StoreDir() (dir string, local bool) {
 // DefaultDir holds the files of a node whose store has no directory.
 const DefaultDir = "klatch-data"
 
-// SecretPath returns the path of the cluster secret file. It is empty if the node has none, because it is standalone, or
-// the store or the environment holds the secret. With a network store there is no default file, because a leftover one
-// would separate the node from its peers.
+// SecretPath returns the path of the cluster secret file. It is empty if the node has none, because it is standalone,
+// or the store or the environment holds the secret. With a network store there is no default file, because a leftover
+// one would separate the node from its peers.
 func (c *Config) SecretPath() secret.File {
 	if c.SecretFile != "" {
 		return secret.File(c.SecretFile)

@@ -10,7 +10,7 @@ import (
 )
 
 // scheme matches the schemes of libpq, django-environ, Rails, SQLAlchemy (postgresql+psycopg) and JDBC.
-var scheme = regexp.MustCompile(`^(?i)(jdbc:)?(postgres|postgresql|postgis|pgsql|psql|timescale|timescalegis)(\+\w+)?://`)
+var scheme = regexp.MustCompile(`^(?i)(jdbc:)?(postgres|postgresql|postgis|pgsql|psql|timescale)(\+\w+)?://`)
 
 // foreign lists the parameters that configure a framework's own connections. PostgreSQL would refuse them. The schemas
 // do not matter, because klatch has its own.
