@@ -57,7 +57,7 @@ var owners = map[string][]string{
 	"go.etcd.io":                      {"store/etcd", "store/embedded", "store/internal/remote"},
 
 	// Records, RPC bodies and cached values.
-	"github.com/vmihailenco/msgpack": {"proto", "cluster", "internal/cache"},
+	"github.com/vmihailenco/msgpack": {"proto", "cluster", "internal/cache", "internal/appcache"},
 }
 
 // edge is an import. Packages of the main module are named by their directory, and others by their import path.
