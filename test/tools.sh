@@ -12,11 +12,12 @@ cd "$(dirname "$0")/.."
 tier=$1
 
 packages=(
+	iproute2 # make smoke
 	gcc libc6-dev postgresql pgbouncer nginx-light # make test, make test-race
 	haproxy openssl python3-redis redis-server     # make test-clients, make smoke
 )
 [ "$tier" = gate ] || [ "$tier" = runtimes ] || packages+=(
-	apache2-bin caddy prometheus chromium curl nftables iproute2          # make e2e, make clients
+	apache2-bin caddy prometheus chromium curl nftables                   # make e2e, make clients
 	e2fsprogs mount util-linux                                            # make faults
 	php-cli php-redis ruby ruby-redis-rack ruby-webrick                   # Redis applications
 	python3-django python3-django-redis python3-flask-session

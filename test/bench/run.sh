@@ -48,7 +48,8 @@ ReplicationCost)
 	for dir in $dirs; do
 		benchtime=3s
 		[ "$dir" != test/bench/ ] || benchtime=15x # rounds
-		[[ ! $name =~ ^(RealPage|Calls|CacheWrites) ]] || benchtime=7x
+		[[ ! $name =~ ^(RealPage|Calls|CacheWrites|RunStart) ]] || benchtime=7x
+		[[ ! $name =~ ^RunRecovery ]] || benchtime=3x
 		[[ ! $name =~ ^(CacheCapacity|CacheChurn|CacheStalls|Fleet|Losses|Millions) ]] || benchtime=1x
 		run "$dir" "$name" -v -benchtime $benchtime "$@"
 	done
