@@ -246,6 +246,7 @@ bin/applications/caches: $(wildcard test/applications/spring-session/caches/*.ja
 MAVEN = MAVEN_OPTS="-XX:TieredStopAtLevel=1 -XX:+UseSerialGC $$MAVEN_OPTS" mvn -B -q
 MVN = $(MAVEN) -f clients/java
 PYTHON = cd clients/python && ../../bin/python/bin/python -m
+PACKAGING := ../server/wheel_backend.py ../../deploy/package/servers.py
 
 # Maven would leave the jars of earlier versions, and the tests expect one.
 .PHONY: jar
@@ -258,10 +259,12 @@ jar:
 test-clients: build ## lint and type-check the Java, Node.js and Python clients, and run their unit tests
 	$(call need,mvn node redis-server clients/node/node_modules bin/python/installed)
 	$(MVN) verify $(ARGS)
+	$(MVN)/testing verify
 	cd clients/node && npm run --silent lint && npm test
-	$(PYTHON) ruff format --check --config pyproject.toml . ../../test/applications ../../examples/django
-	$(PYTHON) ruff check --config pyproject.toml . ../../test/applications ../../examples/django
+	$(PYTHON) ruff format --check --config pyproject.toml . ../../test/applications ../../examples/django $(PACKAGING)
+	$(PYTHON) ruff check --config pyproject.toml . ../../test/applications ../../examples/django $(PACKAGING)
 	$(PYTHON) mypy
+	$(PYTHON) mypy $(PACKAGING)
 	$(PYTHON) unittest
 
 .PHONY: test-keyv
@@ -332,10 +335,15 @@ recovery: build jar bin/applications/java ## overload a node through Express, Dj
 	$(call need,node clients/node/node_modules bin/python/installed)
 	$(E2E) -timeout 25m -run 'TestRecovery/$(value RUN)' -v ./applications $(ARGS)
 
+.PHONY: test-run
+test-run: build bin/cbserver ## deploy, scale and kill containers that use klatch run, on PostgreSQL and simulated Couchbase (RUN=Copy: only that)
+	$(call need,ip bin/python/installed)
+	$(E2E) -timeout 20m -run 'Test.*$(value RUN)' -v ./run $(ARGS)
+
 .PHONY: smoke
-smoke: build jar bin/applications/java bin/applications/caches ## kill a node behind HAProxy, and try each client's sessions and cache, a Redis client and the proxy
-	$(call need,haproxy node clients/node/node_modules bin/python/installed)
-	$(E2E) -p 1 -run '^TestSmoke' -v ./e2e ./applications $(ARGS) | grep --line-buffered -v '^=== '
+smoke: build jar bin/applications/java bin/applications/caches ## kill a node behind HAProxy, and try each client's sessions and cache, a Redis client, the proxy and klatch run
+	$(call need,haproxy ip node clients/node/node_modules bin/python/installed)
+	$(E2E) -p 1 -run '^TestSmoke' -v ./e2e ./applications ./run $(ARGS) | grep --line-buffered -v '^=== '
 
 # The commit that the upgrade tests start from. By default, it is that of the latest release's fixtures.
 FROM ?= $(shell cat "$$(ls test/compat/testdata/*/commit | sort -V | tail -n 1)")
@@ -443,10 +451,17 @@ fixtures: ## write the stores, messages and names that later releases must accep
 	CI=true $(GO) test -C test -count=1 ./compat -args -generate $(RELEASE)
 	git rev-parse HEAD > test/compat/testdata/$(RELEASE)/commit
 
+.PHONY: dist
+dist: build ## build only the packages for pip, npm and Maven, for this machine and from the working tree, in bin/dist
+	$(call need,bin/python/installed mvn npm)
+	rm -rf bin/dist bin/dist-program && mkdir bin/dist bin/dist-program && cp bin/klatch bin/dist-program
+	$(GOENV) deploy/package/licenses.sh ./cmd/klatch > bin/dist-program/libraries
+	deploy/package/clients.sh bin/dist "$$(go env GOHOSTOS)/$$(go env GOHOSTARCH)=bin/dist-program"
+
 ALL_PLATFORMS := linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 
 .PHONY: release
-release: ## build archives and packages for Linux, macOS and the three clients in bin/release (PLATFORMS=linux/amd64)
+release: ## build archives and packages for Linux, macOS, pip, npm and Maven in bin/release (PLATFORMS=linux/amd64)
 	$(call need,bin/python/installed jq mvn npm)
 	$(GOENV) PGO=$(or $(PGO),cmd/klatch/release.pgo) deploy/package/release.sh bin/release $(or $(PLATFORMS),$(ALL_PLATFORMS))
 

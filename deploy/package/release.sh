@@ -26,13 +26,17 @@ bill() {
 
 deploy/package/vuln.sh --where-possible
 deploy/package/build.sh "$@"
-deploy/package/clients.sh "$1"
 
-program=$(mktemp)
-trap 'rm -f "$program"' EXIT
-for archive in "$1"/*.tar.gz; do
-	tar -xOf "$archive" --wildcards '*/bin/klatch' >"$program"
-	bill "$program" >"${archive%.tar.gz}.cdx.json"
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+programs=()
+for platform in "${@:2}"; do
+	archive=$(echo "$1"/klatch-*-"${platform/\//-}".tar.gz)
+	mkdir -p "$work/$platform"
+	tar -xf "$archive" -C "$work/$platform" --transform 's|.*/||' --wildcards '*/bin/klatch' '*/doc/klatch/libraries'
+	bill "$work/$platform/klatch" >"${archive%.tar.gz}.cdx.json"
+	programs+=("$platform=$work/$platform")
 done
+deploy/package/clients.sh "$1" "${programs[@]}"
 cd "$1"
 sha256sum -- *klatch* | tee SHA256SUMS

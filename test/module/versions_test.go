@@ -75,6 +75,8 @@ func TestReleaseVersionsAgree(t *testing.T) {
 	prefixes := map[string]string{
 		"clients/java/pom.xml":              pom,
 		"clients/java/starter/pom.xml":      pom,
+		"clients/java/testing/pom.xml":      pom,
+		"clients/server/pyproject.toml":     `^version = "`,
 		"clients/java/tomcat/pom.xml":       pom,
 		"clients/node/package.json":         `^  "version": "`,
 		"clients/python/pyproject.toml":     `^version = "`,

@@ -13,5 +13,5 @@ module.exports = [
   { ignores: [...exempt, "**/target/", "bin/"] },
   configs.recommended,
   { languageOptions: { globals: globals.node } },
-  { files: ["clients/node/**/*.js"], languageOptions: { sourceType: "commonjs" } },
+  { files: ["clients/{node,server}/**/*.js"], languageOptions: { sourceType: "commonjs" } },
 ];

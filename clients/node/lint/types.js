@@ -1,6 +1,7 @@
 "use strict";
 
-// Runs `tsc --checkJs --strict` on lib. The files in tsc-exempt.txt are not checked. Never add one to that list.
+// Runs `tsc --checkJs --strict` on lib and klatch-server's launcher. The files in tsc-exempt.txt are not checked. Never
+// add one to that list.
 //
 // tsc's own `exclude` cannot exempt them, because tsc also checks every file that a checked file requires.
 
@@ -10,7 +11,8 @@ const ts = require("typescript/sync");
 
 const root = path.dirname(__dirname);
 const exempt = readFileSync(`${__dirname}/tsc-exempt.txt`, "utf8").trim().split("\n");
-const files = globSync("lib/**/*.{js,cjs,mjs,ts}", { cwd: root, exclude: exempt }).map((file) => path.join(root, file));
+const patterns = ["lib/**/*.{js,cjs,mjs,ts}", "../server/npm/*.js"];
+const files = globSync(patterns, { cwd: root, exclude: exempt }).map((file) => path.join(root, file));
 
 using api = new ts.API({ cwd: root });
 const program = api.createProgram(files, {
