@@ -180,10 +180,13 @@ bin/redis-apps/apps: build
 	$(GO) build -C test/redis -o ../../$(@D)/ ./apps/...
 	cp test/redis/apps/express.mjs $(@D)
 
+# The tests of the quick starts and of the page on installation use the packages.
+NEEDS_DIST = $(if $(RUN),$(findstring QuickStart,$(value RUN))$(findstring Install,$(value RUN)),all)
+
 # RUN also selects from the long tests, which have the build tag manual. It runs only the packages that have a matching
 # test, since the others would reject that test's flags in ARGS. Each package keeps two cores busy, so they run in turn.
 .PHONY: e2e
-e2e: bin/klatch-clockoffset bin/cbserver bin/redis-apps/apps ## test real processes (RUN=TestChurn ARGS="-churn 1m": selected tests, including manual ones)
+e2e: bin/klatch-clockoffset bin/cbserver bin/redis-apps/apps $(if $(NEEDS_DIST),dist) ## test real processes (RUN=TestChurn ARGS="-churn 1m": selected tests, including manual ones)
 ifdef RUN
 	@packages=; for package in $$($(GO) list -C test -tags e2e,manual ./e2e/...); do \
 		tests=$$($(E2E) -tags e2e,manual -list '$(firstword $(subst /, ,$(value RUN)))' $$package) || exit 1; \

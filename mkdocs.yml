@@ -82,6 +82,7 @@ nav:
       - topics/cache.md
       - topics/go-cache.md
   - Operations:
+      - operations/run.md
       - operations/first-cluster.md
       - operations/docker.md
       - operations/install.md

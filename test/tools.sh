@@ -125,15 +125,24 @@ bootstrap_debian() {
 	as_root touch bin/debian/done
 }
 
-# fetch_java_quick_start fills Maven's local repository, because the quick start's test has no network.
-fetch_java_quick_start() {
+# fetch_quick_starts downloads what the quick starts install besides klatch, because their tests have no network.
+fetch_quick_starts() {
 	local -x MAVEN_OPTS="-XX:TieredStopAtLevel=1 ${MAVEN_OPTS-}"
-	mvn -B -q -f clients/java deploy -Dmaven.test.skip -DaltDeploymentRepository="bin::file://$PWD/bin/quickstart/deployed"
-	install -d bin/quickstart
-	sed -n '/^<project>/,/^<\/project>/p' docs/frameworks/spring-boot.md >bin/quickstart/pom.xml
-	sed -n '/^<dependency>/,/^<\/dependency>/p' docs/modules/redis.md | # the test continues with that recipe
-		sed -i '/<dependencies>/r /dev/stdin' bin/quickstart/pom.xml
-	mvn -B -q -f bin/quickstart spring-boot:run -Dspring-boot.run.skip
+	local downloads=$PWD/bin/quickstart
+	mvn -B -q -f clients/java deploy -Dmaven.test.skip -DaltDeploymentRepository="bin::file://$downloads/deployed"
+	sed -n '/^<project>/,/^<\/project>/p' docs/frameworks/spring-boot.md >"$downloads/pom.xml"
+	# The test continues with the page's own test, and with the recipe for the Redis port.
+	sed -n '/^<dependency>/,/^<\/dependency>/p' docs/frameworks/spring-boot.md docs/modules/redis.md |
+		sed 's/klatch-test/klatch-tomcat/' | sed -i '/<dependencies>/r /dev/stdin' "$downloads/pom.xml"
+	install -d "$downloads/src/test/java"
+	echo 'class EmptyTest { @org.junit.jupiter.api.Test void empty() {} }' >"$downloads/src/test/java/EmptyTest.java"
+	mvn -B -q -f "$downloads" test dependency:help spring-boot:run -Dspring-boot.run.skip
+	mvn -B -q dependency:help # outside a project, Maven selects another version of the plugin
+
+	bin/python/bin/python -m pip -q --disable-pip-version-check wheel -w "$downloads/wheels" \
+		-c clients/python/requirements-dev.txt cachetools httptools django flask flask-login fastapi uvicorn greenlet redis flit_core
+	rm -rf "$downloads/node"
+	npm_install "$downloads/node" --cache "$downloads/npm" --install-links express@5 express-session@1 @keyv/redis@5 ./clients/node
 }
 
 # fetch_shop_libraries downloads what the shops' Dockerfiles install, because the private Docker engine has no network.
@@ -332,7 +341,7 @@ rm -rf examples/express/node_modules # npm does not notice that the client has o
 npm_install examples/express
 npm_install bin/openapi @redocly/cli@2.101.1 openapi-typescript@7.13.0 openapi-fetch@0.17.0 typescript@5.9.3
 npm_install bin/pouchdb pouchdb-server@4 # a CouchDB-compatible server
-fetch_java_quick_start
+fetch_quick_starts
 fetch_shop_libraries
 install_opentelemetry
 install_django_libraries

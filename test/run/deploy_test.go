@@ -132,3 +132,17 @@ func TestApplicationStartsWhileTheStoreIsDown(t *testing.T) {
 	testcluster.Eventually(t, func() error { return v.step(hosts[0]) })
 	testcluster.Eventually(t, func() error { return v.step(hosts[1]) })
 }
+
+func TestHostsWithoutGossipShareSessionsAndNeedNoSecret(t *testing.T) {
+	s := newSite(t)
+	s.usePostgres()
+	s.env = append(s.env, "KLATCH_GOSSIP=off", "KLATCH_SECRET=")
+	hosts, jar := s.add(2), newJar()
+	for want := 1; want <= 6; want++ {
+		var got int
+		check(t, hosts[want%2].call(jar, "POST", "/visit", &got))
+		if got != want {
+			t.Fatalf("got visit %d, want %d", got, want)
+		}
+	}
+}

@@ -33,6 +33,7 @@ type visitor struct {
 type counts struct {
 	Visits, Count int
 	Locked        bool
+	Seconds       float64 // of the four writes to the cache
 }
 
 func newVisitor(name string) *visitor { return &visitor{name: name, jar: newJar()} }
@@ -77,6 +78,7 @@ type load struct {
 	mu             sync.Mutex // guards the figures of the current stage
 	served, failed int
 	slowest        time.Duration
+	slowestWrites  float64 // seconds
 }
 
 func startLoad(s *site) *load {
@@ -110,6 +112,7 @@ func (l *load) send(v *visitor, h *host) {
 	}
 	l.served++
 	l.slowest = max(l.slowest, time.Since(began))
+	l.slowestWrites = max(l.slowestWrites, v.last.Seconds)
 }
 
 // stage makes a change under load, lets more requests follow it, and logs their figures.
@@ -124,8 +127,9 @@ func (l *load) stage(name string, change func()) {
 	enough := served() + 100
 	testkit.WaitFor(t, testcluster.Timeout, "more requests", func() bool { return served() >= enough || t.Failed() })
 	l.mu.Lock()
-	t.Logf("%-24s %5d served, %3d failed, slowest %v", name, l.served, l.failed, l.slowest.Round(time.Millisecond))
-	l.served, l.failed, l.slowest = 0, 0, 0
+	t.Logf("%-24s %5d served, %3d failed, slowest %.2f s, and in the cache %.2f s",
+		name, l.served, l.failed, l.slowest.Seconds(), l.slowestWrites)
+	l.served, l.failed, l.slowest, l.slowestWrites = 0, 0, 0, 0
 	l.mu.Unlock()
 	if t.Failed() {
 		t.FailNow()

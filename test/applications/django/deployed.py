@@ -4,6 +4,7 @@ Serve deployed:wsgi. With DATABASE_URL, "python deployed.py migrate" creates Dja
 """
 
 import os
+import time
 from urllib.parse import unquote, urlsplit
 
 from django.conf import settings
@@ -38,11 +39,18 @@ settings.configure(
 def step(request: HttpRequest, visitor: str) -> HttpResponse:
     """Count in the session and in the cache, leave a note, and try to take a lock that nobody releases."""
     request.session["visits"] = request.session.get("visits", 0) + 1
+    began = time.monotonic()
     cache.add(f"count:{visitor}", 0)
     count = cache.incr(f"count:{visitor}")
     cache.set(f"note:{visitor}:{count}", count)
     locked = cache.add(f"lock:{visitor}", True)
-    return JsonResponse({"visits": request.session["visits"], "count": count, "locked": locked})
+    seconds = time.monotonic() - began
+    return JsonResponse({"visits": request.session["visits"], "count": count, "locked": locked, "seconds": seconds})
+
+
+def visit(request: HttpRequest) -> HttpResponse:
+    request.session["visits"] = request.session.get("visits", 0) + 1
+    return JsonResponse(request.session["visits"], safe=False)
 
 
 def notes(request: HttpRequest, visitor: str, last: int) -> HttpResponse:
@@ -52,6 +60,7 @@ def notes(request: HttpRequest, visitor: str, last: int) -> HttpResponse:
 
 urlpatterns = [
     path("step/<visitor>", step),
+    path("visit", visit),
     path("notes/<visitor>/<int:last>", notes),
     path("about", lambda request: JsonResponse("shop", safe=False)),
 ]

@@ -91,7 +91,7 @@ func TestCacheGuide(t *testing.T) {
 	p.next("js")
 
 	imports, _, _ := strings.Cut(program, "\n")
-	p.write("test.mjs", imports+"\n"+p.section("Tests without a node")[1].text+`
+	p.write("test.mjs", imports+"\n"+p.section("Tests")[3].text+`
 const cache = caches.create("products");
 console.log(await cache.get(7, () => "old"), await cache.get(7, () => "new"));
 await cache.invalidate(7);
@@ -149,7 +149,7 @@ print(product(7).price, end=" ")
 			environment, p.root, want))
 	}
 	const django = "docs/frameworks/django.md"
-	p.blocks = slices.Concat(p.sectionOf(django, "Cache")[:2], p.sectionOf(django, "Tests without a node")[1:],
+	p.blocks = slices.Concat(p.sectionOf(django, "Cache")[:2], p.sectionOf(django, "Tests")[3:],
 		p.sectionOf("docs/frameworks/python.md", "Cache")[:1])
 	backend, views, inMemory := "INSTALLED_APPS = []\n"+p.next("python"), p.next("python"), p.next("python")
 	run("", backend+configure+views+change+replace, "1 3 4")

@@ -44,6 +44,7 @@ type page struct {
 	blocks   []block // those not yet accounted for
 	root     string  // of the repository
 	temp     string
+	began    time.Time            // when the reader began to follow the page
 	address  string               // of the application
 	servers  []server             // in the order in which they were started
 	shell    *testcluster.Process // its log has the output of the servers, and the standard error of all commands
@@ -113,7 +114,11 @@ func (p *page) startShell() {
 		_ = p.shell.Wait() // reports the signal
 		_ = statuses.Close()
 	})
-	p.sh(`set -m; stop() { for job in $(jobs -p); do kill -9 -- -$job; done; wait; }; trap stop EXIT`)
+	// The node of a killed klatch run stops by itself, and then removes its token file.
+	p.sh(`set -m; trap stop EXIT; stop() {
+		for job in $(jobs -p); do kill -9 -- -$job; done; wait
+		for _ in {1..600}; do compgen -G "$TMPDIR/klatch-run-*/*" >/dev/null || return 0; sleep 0.1; done; false
+	}`)
 }
 
 // sh runs a command in the shell and returns its output. The command must succeed.

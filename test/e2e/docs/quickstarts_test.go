@@ -63,6 +63,8 @@ func TestQuickStartReadme(t *testing.T) {
 	p.skip("make test", "it is a step of CI")
 	p.wantContains(readFile(t, p.root+"/.ci/run"), "\nstep test make test ")
 
+	p.skip("klatch run -- gunicorn", "make test-run and the frameworks' quick starts run such commands")
+
 	// The Go snippet is the body of the program that TestQuickStartGo runs.
 	body := strings.ReplaceAll("\n"+p.next("go"), "\n", "\n\t")
 	body = strings.ReplaceAll(strings.TrimSuffix(body, "\t"), "\n\t\n", "\n\n")
@@ -154,26 +156,10 @@ func TestQuickStartNodeJS(t *testing.T) {
 	if !alone(t) {
 		return
 	}
-	p := openQuickStart(t, "docs/frameworks/express.md")
-	p.serve(p.next("sh"))
-	p.enter("app")
-	// Instead of downloading the packages, check that make tools has installed the same major versions.
-	install := p.replace(p.next("sh"), "/path/to/klatch", "'"+p.root+"'")
-	p.sh("mkdir -p node_modules/connect-klatch")
-	for dependency := range strings.FieldsSeq(p.find(install, `^npm install (.+?) "`)) {
-		name, major, _ := strings.Cut(dependency, "@")
-		p.sh(fmt.Sprintf("ln -s '%s/clients/node/node_modules/%s' node_modules", p.root, name))
-		p.wantContains(p.sh("cat node_modules/"+name+"/package.json"), `"version": "`+major+".")
-	}
-	p.sh("tar -xz --strip-components=1 -C node_modules/connect-klatch -f " + p.find(install, `(".+")\n$`))
-	const manifest = `require("./node_modules/connect-klatch/package.json")`
-	for name := range strings.FieldsSeq(p.sh(`node -p 'Object.keys(` + manifest + `.dependencies).join(" ")'`)) {
-		p.sh(fmt.Sprintf("ln -s '%s/clients/node/node_modules/%s' node_modules", p.root, name))
-	}
+	p := openForUser(t, "docs/frameworks/express.md")
+	p.install()
 	p.save("js", "app.mjs")
-	p.run(p.next("sh"))
-	p.restart()
-	p.visit(3)
+	p.runAndRestart()
 
 	withoutCache := p.sh("cat app.mjs")
 	p.stopApplication("app.mjs")
@@ -183,13 +169,14 @@ func TestQuickStartNodeJS(t *testing.T) {
 		t.Fatalf("remaining blocks = %q, want none", p.blocks)
 	}
 
+	p.blocks = p.section("Tests")
+	p.provokeConflict("js", "app.test.mjs", "another tab")
+
 	// The Redis port's guide continues with the same application.
 	p.write("app.mjs", withoutCache)
 	cache := p.addCache()
 	p.blocks = cache.nodes.section("A shared cache in Express, with Keyv")
-	p.skip("npm install @keyv/redis@5\n", "make tools has installed it")
-	p.sh(fmt.Sprintf("ln -s '%s/bin/keyv/node_modules/@keyv' node_modules", p.root))
-	p.wantContains(p.sh("cat node_modules/@keyv/redis/package.json"), `"version": "5.`)
+	p.run(p.next("sh"))
 	p.extend("js", "app.mjs")
 	cache.verify("PORT=8081 node app.mjs")
 }
@@ -212,15 +199,11 @@ func TestQuickStartPython(t *testing.T) {
 	if !alone(t) {
 		return
 	}
-	p := openQuickStart(t, "docs/frameworks/django.md")
-	p.serve(p.next("sh"))
-	p.enter("app")
-	p.installPython()
+	p := openForUser(t, "docs/frameworks/django.md")
+	p.install()
 	p.extend("python", "shop/settings.py")
 	p.save("python", "shop/urls.py")
-	p.run(p.next("sh"))
-	p.restart()
-	p.visit(3)
+	p.runAndRestart()
 
 	settings, urls := p.sh("cat shop/settings.py"), p.sh("cat shop/urls.py")
 	p.stopApplication("manage.py")
@@ -231,13 +214,15 @@ func TestQuickStartPython(t *testing.T) {
 		t.Fatalf("remaining blocks = %q, want none", p.blocks)
 	}
 
+	p.blocks = p.section("Tests")
+	p.provokeConflict("python", "shop/tests.py", "another tab")
+
 	// The Redis port's guide continues with the same application.
 	cache := p.addCache()
 	p.write("shop/settings.py", settings)
 	p.write("shop/urls.py", urls)
 	p.blocks = cache.nodes.section("A shared cache in Django, with RedisCache")
-	p.skip("pip install 'redis==8.*'\n", "make tools has installed it")
-	p.wantContains(readFile(t, p.root+"/clients/python/requirements-dev.txt"), "\nredis==8.")
+	p.run(p.next("sh"))
 	p.extend("python", "shop/settings.py")
 	p.extend("python", "shop/urls.py")
 	cache.verify("python manage.py runserver 8081")
@@ -247,9 +232,9 @@ func TestQuickStartFlask(t *testing.T) {
 	if !isolated(t) {
 		return
 	}
-	p := openQuickStart(t, "docs/frameworks/flask.md")
+	p := openForUser(t, "docs/frameworks/flask.md")
 	p.countAndLogOut()
-	p.runWithCheckout(p.next("sh")) // finds the remember cookie
+	p.run(p.next("sh")) // finds the remember cookie
 	p.stopApplication("flask run")
 	p.extend("python", "app.py")
 	p.verifyOwnCache()
@@ -259,7 +244,7 @@ func TestQuickStartFastAPI(t *testing.T) {
 	if !isolated(t) {
 		return
 	}
-	p := openQuickStart(t, "docs/frameworks/fastapi.md")
+	p := openForUser(t, "docs/frameworks/fastapi.md")
 	p.countAndLogOut()
 	p.stopApplication("uvicorn")
 	p.extend("python", "app.py")
@@ -268,56 +253,22 @@ func TestQuickStartFastAPI(t *testing.T) {
 
 // countAndLogOut takes the steps that the quick starts for Flask and FastAPI have in common.
 func (p *page) countAndLogOut() {
-	p.serve(p.next("sh"))
-	p.enter("app")
-	p.installPython()
+	p.install()
 	p.save("python", "app.py")
+	p.runAndRestart()
 	p.run(p.next("sh"))
-	p.restart()
-	p.visit(3)
-	p.runWithCheckout(p.next("sh"))
-}
-
-func (p *page) runWithCheckout(script string) {
-	p.run(p.replace(script, "/path/to/klatch", "../checkout"))
-}
-
-// installPython runs the block that installs the client. There is no network here, so the dependencies come from
-// make tools.
-func (p *page) installPython() {
-	p.sh(fmt.Sprintf("cp -r '%s/clients/python' ../client", p.root))
-	p.sh(fmt.Sprintf("export PATH='%s/bin/python/bin':$PATH", p.root))
-	p.sh(`export PYTHONPATH=$(python -c 'import site; print(site.getsitepackages(["'$PWD'/packages"])[0])')`)
-	setup := p.replace(p.next("sh"), "python3 -m venv .venv && . .venv/bin/activate\n", "")
-	setup = p.replace(setup, "pip install", "pip install --no-index --no-build-isolation --prefix packages")
-	p.run(p.replace(setup, "/path/to/klatch/clients/python", "../client"))
-	p.sh(`ls "$PYTHONPATH" && test -d "$PYTHONPATH/klatch"`)
 }
 
 func TestQuickStartJava(t *testing.T) {
 	if !alone(t) {
 		return
 	}
-	p := openQuickStart(t, "docs/frameworks/spring-boot.md")
-	p.sh("mkdir clients && cp -a '" + p.root + "/clients/java' clients")
-	// make tools has downloaded the dependencies. In the namespace, Java takes every user for root.
-	p.sh(`test -w ~root || MAVEN_OPTS+=" -Duser.home=$HOME"`)
-	p.sh(`mvn() { MAVEN_OPTS="-XX:TieredStopAtLevel=1 $MAVEN_OPTS" command mvn --batch-mode --offline "$@"; }`)
-	build := p.next("sh")
-	p.serve(build)
-
-	tomcat := openQuickStart(t, "docs/frameworks/tomcat.md")
-	p.wantContains(tomcat.next("sh"), build)
-	p.sh("test -f " + p.find(tomcat.text, "Copy `(.+?)`"))
-	p.wantContains(tomcat.next("xml"), `className="klatch.tomcat.KlatchManager"`) // make clients runs it in Tomcat
-
-	p.enter("app")
+	p := openForUser(t, "docs/frameworks/spring-boot.md")
+	p.install()
 	p.save("xml", "pom.xml")
-	p.sh("mkdir -p src/main/java/demo")
+	p.sh("mkdir -p src/{main,test}/java/demo")
 	p.save("java", "src/main/java/demo/Counter.java")
-	p.run(p.next("sh"))
-	p.restart()
-	p.visit(3)
+	p.runAndRestart()
 
 	withoutCache := p.sh("cat application.properties")
 	p.stopApplication("spring-boot:run")
@@ -328,6 +279,11 @@ func TestQuickStartJava(t *testing.T) {
 		t.Fatalf("remaining blocks = %q, want none", p.blocks)
 	}
 
+	p.stop()
+	p.blocks = p.section("Tests")
+	p.write("pom.xml", p.replace(p.sh("cat pom.xml"), "</dependencies>", p.next("xml")+"</dependencies>"))
+	p.provokeConflict("java", "src/test/java/demo/RaceTest.java", "RestClient.create(other)")
+
 	// The Redis port's guide continues with the same application.
 	p.write("application.properties", withoutCache)
 	cache := p.addCache()
@@ -335,6 +291,25 @@ func TestQuickStartJava(t *testing.T) {
 	p.write("pom.xml", p.replace(p.sh("cat pom.xml"), "</dependencies>", p.next("xml")+"</dependencies>"))
 	p.extend("properties", "application.properties")
 	cache.verify("SERVER_PORT=8081 mvn -q spring-boot:run")
+}
+
+func TestQuickStartTomcat(t *testing.T) {
+	if !isolated(t) {
+		return
+	}
+	p := openForUser(t, "docs/frameworks/tomcat.md")
+	p.blocks = append(p.sectionOf("docs/frameworks/spring-boot.md", "Quick start")[:1], p.blocks...)
+	p.install()
+	p.sh(fmt.Sprintf("cp -R '%s/bin/java/tomcat' . && cd tomcat && rm -rf webapps", p.root))
+	p.sh("cp " + p.replace(p.find(p.text, "Copy `(.+?)`"), "/path/to/packages", p.temp+"/packages") + " lib")
+	p.sh("mkdir -p webapps/ROOT/META-INF && chmod +x bin/*.sh")
+	p.write("webapps/ROOT/META-INF/context.xml", "<Context>"+p.next("xml")+"</Context>")
+	p.write("webapps/ROOT/index.jsp", `<% Integer last = (Integer) session.getAttribute("visits");
+		session.setAttribute("visits", last == null ? 1 : last + 1); %>visit ${visits}`)
+	p.serve(p.next("sh"))
+	p.visit(1)
+	p.restart()
+	p.visit(2)
 }
 
 // Spring Session needs only the dependency and the properties that TestQuickStartJava runs.

@@ -13,16 +13,14 @@ func TestInstallGuideDeploysTheJavaClient(t *testing.T) {
 		return
 	}
 	p := open(t, "docs/operations/install.md")
-	p.blocks = p.section("Publishing the Java client")
-	p.sh("mkdir clients && cp -a '" + p.root + "/clients/java' clients")
-	// make tools has downloaded the plugins. In the namespace, Java takes every user for root.
-	p.sh(`test -w ~root || MAVEN_OPTS+=" -Duser.home=$HOME"`)
-	p.sh(`mvn() { MAVEN_OPTS="-XX:TieredStopAtLevel=1 $MAVEN_OPTS" command mvn --batch-mode "$@"; }`)
+	p.blocks = p.section("Getting the packages")[:1]
+	p.usePackages()
+	p.sh("cd ../packages && export MAVEN_ARGS=--batch-mode") // offline, Maven refuses even a directory
 	repository := p.temp + "/repository"
-	deploy := p.replace(strings.TrimSpace(p.next("sh")), "https://maven.example.com/releases", "file://"+repository)
-	p.sh(deploy + " -Dmaven.install.skip -Dchangelist=-deployed") // a version that no other repository has
+	forMaven := p.find(p.next("sh"), `(?s)(mkdir maven.*)`)
+	p.sh(p.replace(forMaven, "https://maven.example.com/releases", "file://"+repository))
 	p.sh(fmt.Sprintf(`! grep -rF --include='*.pom' '${' '%s'`, repository))
-	version := strings.TrimSpace(p.sh("cd '" + repository + "/klatch/klatch-spring-boot-starter' && ls -d *-deployed"))
+	version := strings.TrimSpace(p.sh("cd '" + repository + "/klatch/klatch-spring-boot-starter' && ls -d [0-9]*[0-9]"))
 
 	// This project starts with an empty local repository, and gets only Maven's plugins from the usual one.
 	p.enter("elsewhere")
@@ -33,11 +31,37 @@ func TestInstallGuideDeploysTheJavaClient(t *testing.T) {
 		<repositories><repository><id>company</id><url>file://%s</url></repository></repositories>
 		<dependencies><dependency>
 			<groupId>klatch</groupId><artifactId>klatch-spring-boot-starter</artifactId><version>%s</version>
+		</dependency><dependency>
+			<groupId>klatch</groupId><artifactId>klatch-test</artifactId><version>%[2]s</version>
 		</dependency></dependencies></project>`, repository, version))
 	p.sh("mkdir -p src/main/java")
-	p.write("src/main/java/Demo.java", "class Demo { klatch.client.ClientSettings settings; }")
+	p.write("src/main/java/Demo.java", "class Demo { klatch.client.ClientSettings settings; klatch.test.KlatchNode node; }")
 	p.sh("mvn -q -s settings.xml org.apache.maven.plugins:maven-compiler-plugin:3.16.0:compile")
 	p.sh("test -f target/classes/Demo.class")
+	p.sh(`! grep -r 'plugins=$' --include=_remote.repositories local/klatch`) // none has come from the usual repository
+}
+
+func TestInstallGuideBuildsTheWheelsFromGit(t *testing.T) {
+	if !isolated(t) {
+		return
+	}
+	p := open(t, "docs/operations/install.md")
+	p.blocks = p.section("Getting the packages")[1:]
+	p.usePackages()
+	p.serveRepository()
+	p.enter("app")
+	p.sh(fmt.Sprintf("'%s/bin/python/bin/python' -m venv .venv && . .venv/bin/activate", p.root))
+	p.run(p.next("sh"))
+	p.run(`.venv/bin/klatch run --store memory: -- python -c 'import klatch.django; print("ran")' # ran`)
+}
+
+// serveRepository makes Git read a copy of the last commit in place of the guide's server.
+func (p *page) serveRepository() {
+	p.enter("klatch.git")
+	p.sh("git init -q -b main . && git -C '" + p.root + "' archive HEAD | tar -x && git add -A")
+	p.sh("git -c user.name=test -c user.email=test@example.com commit -qm klatch")
+	p.sh(`export GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0="url.file://${PWD%/*}/.insteadOf" ` +
+		`GIT_CONFIG_VALUE_0=https://git.example.com/you/`)
 }
 
 func TestInstallGuideGetsTheGoModuleFromGit(t *testing.T) {
@@ -46,12 +70,8 @@ func TestInstallGuideGetsTheGoModuleFromGit(t *testing.T) {
 	}
 	p := open(t, "docs/operations/install.md")
 	p.blocks = p.section("Using the Go module from Git")
-	p.enter("klatch.git")
-	p.sh("git init -q -b main . && git -C '" + p.root + "' archive HEAD | tar -x && git add -A")
-	p.sh("git -c user.name=test -c user.email=test@example.com commit -qm klatch")
-	// Git reads that repository in place of the guide's server. The dependencies come from the usual module cache.
-	p.sh(`export GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0="url.file://${PWD%/*}/.insteadOf" ` +
-		`GIT_CONFIG_VALUE_0=https://git.example.com/you/`)
+	p.serveRepository()
+	// The dependencies come from the usual module cache.
 	p.sh(`export GOPROXY="file://$(go env GOMODCACHE)/cache/download" GONOSUMDB='*' GOFLAGS="$GOFLAGS -modcacherw" ` +
 		`GOMODCACHE='` + p.temp + `/modules'`)
 	p.enter("counter")

@@ -402,7 +402,7 @@ class MiddlewareTests(TestCase):
         async def show(request: Request):
             return [dict(request.session), len(await sessions_of(request, "ann"))]
 
-        client = run_recipe("fastapi", "Tests without a node", app=app, Request=Request, TestClient=TestClient).client
+        client = run_recipe("fastapi", "Filling a session", app=app, Request=Request, TestClient=TestClient).client
         self.assertEqual(client.get("/").json(), [{"user_id": "ann", "cart": ["tea"]}, 1])
 
     def test_recipe_refreshes_once(self):

@@ -21,7 +21,8 @@ class KlatchNodeTest {
     static class Empty {}
 
     private static int status(String url, String token) throws IOException {
-        var connection = (HttpURLConnection) URI.create(url + "/v1/members").toURL().openConnection();
+        var connection =
+                (HttpURLConnection) URI.create(url + "/v1/members").toURL().openConnection();
         connection.setRequestProperty("Authorization", "Bearer " + token);
         return connection.getResponseCode();
     }
