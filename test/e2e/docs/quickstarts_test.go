@@ -306,6 +306,7 @@ func TestQuickStartTomcat(t *testing.T) {
 	p.write("webapps/ROOT/META-INF/context.xml", "<Context>"+p.next("xml")+"</Context>")
 	p.write("webapps/ROOT/index.jsp", `<% Integer last = (Integer) session.getAttribute("visits");
 		session.setAttribute("visits", last == null ? 1 : last + 1); %>visit ${visits}`)
+	p.sh(`java=$(realpath "$(command -v java)") && export JAVA_HOME=${java%/bin/java}`)
 	p.serve(p.next("sh"))
 	p.visit(1)
 	p.restart()
