@@ -17,7 +17,8 @@ func openWithAllPlatforms(t *testing.T, path string) *page {
 	p.sh(fmt.Sprintf(`for platform in {linux,darwin}/{amd64,arm64}; do
 		mkdir -p ../$platform && touch ../$platform/libraries && set -- "$@" $platform=../$platform
 		printf '#!/bin/sh\necho %%s\n' $platform >../$platform/klatch
-	done; PYTHONPATH='%s/clients/server' python3 -B '%[1]s/deploy/package/servers.py' ../packages ../maven "$@"`, p.root))
+	done
+	PYTHONPATH='%s/clients/server' python3 -B '%[1]s/deploy/package/servers.py' ../packages ../maven "$@"`, p.root))
 	return p
 }
 

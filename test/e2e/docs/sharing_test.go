@@ -35,7 +35,7 @@ func TestInstallGuideDeploysTheJavaClient(t *testing.T) {
 			<groupId>klatch</groupId><artifactId>klatch-test</artifactId><version>%[2]s</version>
 		</dependency></dependencies></project>`, repository, version))
 	p.sh("mkdir -p src/main/java")
-	p.write("src/main/java/Demo.java", "class Demo { klatch.client.ClientSettings settings; klatch.test.KlatchNode node; }")
+	p.write("src/main/java/Demo.java", "class Demo { klatch.client.ClientSettings s; klatch.test.KlatchNode n; }")
 	p.sh("mvn -q -s settings.xml org.apache.maven.plugins:maven-compiler-plugin:3.16.0:compile")
 	p.sh("test -f target/classes/Demo.class")
 	p.sh(`! grep -r 'plugins=$' --include=_remote.repositories local/klatch`) // none has come from the usual repository
