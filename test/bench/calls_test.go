@@ -20,7 +20,7 @@ import (
 )
 
 var (
-	valueSizes = flag.String("value-sizes", fmt.Sprint("1000,", maxValueBytes), "`bytes` per value in Calls and CallsCPU")
+	valueSizes = flag.String("value-sizes", fmt.Sprint("1000,", maxValueBytes), "`bytes` per value in Calls, CallsCPU")
 	callsStore = flag.String("store", "", "`URL` of an empty store for Calls; its login comes from the environment")
 )
 
