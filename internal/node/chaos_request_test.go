@@ -58,6 +58,7 @@ func newRequest(ctx context.Context, at site, method, path, body string) *http.R
 	if err != nil {
 		panic(err)
 	}
+	r.Header.Set("Klatch-Client", "test")
 	r.Host = at.host
 	r.RequestURI = path
 	r.RemoteAddr = "127.0.0.1:1"

@@ -214,9 +214,11 @@ func (n *Node) warmUp(ctx context.Context) {
 	if !await(ctx, n.cluster.SeedsTried()) || !await(ctx, n.discovery.tried) {
 		return
 	}
-	n.copyJournal(ctx) // first, so that the cache gets no session that has been logged out
+	var copying sync.WaitGroup
+	copying.Go(func() { n.copyJournal(ctx) })
+	defer copying.Wait()
 	if n.replicates() {
-		n.warmer().run(ctx)
+		n.warmer().run(ctx, copying.Wait)
 	}
 }
 

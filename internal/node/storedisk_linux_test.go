@@ -32,6 +32,7 @@ func (n *Node) request(t *testing.T, method, path, body string) timedReply {
 	if err != nil {
 		t.Fatal(err)
 	}
+	request.Header.Set("Klatch-Client", "test")
 	began := time.Now()
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {

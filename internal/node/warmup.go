@@ -61,8 +61,8 @@ func (w warmer) serveHotKeys(context.Context, struct{}) (keys []string, _ error)
 }
 
 // run fills the near cache with the records that the peers use. It gives up at any failure, since requests fill the
-// cache too.
-func (w warmer) run(ctx context.Context) {
+// cache too. It calls awaitLogouts first, so that the cache gets no session that has been logged out.
+func (w warmer) run(ctx context.Context, awaitLogouts func()) {
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, warmUpTimeout)
 	defer cancel()
@@ -71,6 +71,7 @@ func (w warmer) run(ctx context.Context) {
 		return
 	}
 	w.awaitSync(ctx)
+	awaitLogouts()
 	err := w.records.Prefetch(ctx, keys)
 	w.logger.Info("warmed up the near cache", zap.Int("keys", len(keys)), zap.Bool("complete", err == nil),
 		zap.Stringer("took", time.Since(began).Round(time.Millisecond)))
