@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"klatch/internal/sessiondb"
-	"klatch/internal/sessiondb/races"
+	"klatch/internal/sessiondb/actions"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/netsim"
 )
@@ -45,8 +45,8 @@ func (b *shopper) owner() int {
 	if err != nil {
 		b.t.Fatal(err)
 	}
-	action := db.Action("probe", token.Secret, races.Route{Method: http.MethodPost, Path: "/probe"}, "")
-	defer action.Return()
+	action := db.Action(actions.Request{ID: "probe", Method: http.MethodPost, Path: "/probe"}, token.Secret, "")
+	defer action.Return("")
 	action.Take(b.t.Context(), s, db.Sticky())
 	return slices.IndexFunc(b.nodes, func(n *Node) bool { return n.Name() == action.Ticket() })
 }

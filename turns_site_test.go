@@ -26,6 +26,7 @@ import (
 type visit struct {
 	*http.Request
 	list   func(key string) []string
+	get    func(key string) any
 	set    func(key string, value any)
 	logout func()
 }
@@ -54,7 +55,12 @@ func withMiddleware(t *testing.T, n *Node) func(http.ResponseWriter, *http.Reque
 				return list
 			}
 			set := func(key string, value any) { report(t, s.Set(key, value)) }
-			handle(visit{r, list, set, func() { report(t, s.Logout(r.Context())) }})
+			get := func(key string) any {
+				value, err := session.Get[any](s, key)
+				report(t, err)
+				return value
+			}
+			handle(visit{r, list, get, set, func() { report(t, s.Logout(r.Context())) }})
 		})).ServeHTTP(w, r)
 	}
 }
@@ -71,7 +77,8 @@ func withSCS(t *testing.T, n *Node) func(http.ResponseWriter, *http.Request, fun
 				return list
 			}
 			set := func(key string, value any) { s.Put(r.Context(), key, value) }
-			handle(visit{r, list, set, func() { report(t, s.Destroy(r.Context())) }})
+			get := func(key string) any { return s.Get(r.Context(), key) }
+			handle(visit{r, list, get, set, func() { report(t, s.Destroy(r.Context())) }})
 		}))).ServeHTTP(w, r)
 	}
 }
@@ -95,7 +102,8 @@ func withGorillaAlone(t *testing.T, n *Node) func(http.ResponseWriter, *http.Req
 			list, _ := s.Values[key].([]string)
 			return list
 		}
-		handle(visit{r, list, func(key string, value any) { s.Values[key] = value }, func() { s.Options.MaxAge = -1 }})
+		get, set := func(key string) any { return s.Values[key] }, func(key string, value any) { s.Values[key] = value }
+		handle(visit{r, list, get, set, func() { s.Options.MaxAge = -1 }})
 		if err := s.Save(r, w); err != nil {
 			http.Error(w, err.Error(), session.Status(err))
 		}
@@ -177,7 +185,7 @@ func (s *site) newShopper() *shopper {
 }
 
 func newOAuthToken(n int) map[string]any {
-	return map[string]any{"access": fmt.Sprintf("ya29.%d%024d", n, time.Now().UnixNano()), "expires_in": 3600 - n}
+	return map[string]any{"access_token": fmt.Sprintf("ya29.%d%024d", n, time.Now().UnixNano()), "expires_in": 3600 - n}
 }
 
 func (b *shopper) post(path string, handle func(visit)) (status int) {

@@ -8,7 +8,7 @@ import (
 const (
 	sessionSchema   = 2
 	sessionFields   = 29
-	sessionAppended = 5
+	sessionAppended = 7
 	leaseFields     = 5
 	endFields       = 4
 	graceFields     = 4
@@ -125,6 +125,8 @@ type Session struct {
 	// ActionChange is the version of the last real change by a request that asks for turns, or 0. Nodes of 0.3.0
 	// preserve this field, but neither set nor respect it.
 	ActionChange Version
+	// PagesAfter, unless it is 0, is a version after which only pages have changed the session.
+	PagesAfter Version
 
 	newer *NewerElements
 }
@@ -239,6 +241,17 @@ func (s *Session) wire(c *Codec) {
 			c.Version(&end.Repeat.Issued)
 		}
 		c.Version(&s.ActionChange)
+	}
+	if c.Appended(2) {
+		var until Version // nodes of 0.4.0 preserve both elements, whoever changes the session
+		if s.PagesAfter != 0 {
+			until = s.Changed
+		}
+		c.Version(&s.PagesAfter)
+		c.Version(&until)
+		if until != s.Changed && s.PagesAfter != 0 {
+			s.PagesAfter = 0
+		}
 	}
 	c.Newer(&s.newer)
 }

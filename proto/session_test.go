@@ -185,3 +185,16 @@ func TestUserRoundTrip(t *testing.T) {
 		t.Errorf("an element of a later release is lost: %v", err)
 	}
 }
+
+// A node of 0.4.0 preserves the last two elements when an action changes the session.
+func TestSeriesOfPagesEndsWithAChangeThatHasNotUpdatedIt(t *testing.T) {
+	encoded := (&Session{Changed: 100, PagesAfter: 90}).Encode()
+	if got, err := DecodeSession(encoded); err != nil || got.PagesAfter != 90 {
+		t.Fatalf("DecodeSession() = %+v, %v", got, err)
+	}
+	rewritten := append([]byte{0xdc}, encoded[3:]...) // the shorter header turns the checksum off
+	rewritten[bytes.IndexByte(rewritten, 100)]++
+	if got, err := DecodeSession(rewritten); err != nil || got.Changed != 101 || got.PagesAfter != 0 {
+		t.Errorf("DecodeSession() = %+v, %v; want version 101, and no series", got, err)
+	}
+}

@@ -26,9 +26,6 @@ const maxHold = 5 * time.Minute
 // [ErrReadOnly], [ErrLate], [ErrLockLost], [ErrNoMiddleware] or a store error.
 func (cur *Current) Lock(ctx context.Context) (err error) {
 	c := stateOf(cur)
-	c.mu.Lock()
-	c.lock.asked = true
-	c.mu.Unlock()
 	if err := c.Load(ctx); err != nil {
 		return err
 	}

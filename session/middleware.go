@@ -16,6 +16,7 @@ type exchange struct {
 	request http.Request // the handler's copy of the request, whose context is this exchange
 	writer  responseWriter
 	current requestState
+	turns   sessionhttp.Turns
 }
 
 // Value implements context.Context.
@@ -58,10 +59,11 @@ func (m *Manager) Serve(w http.ResponseWriter, r *http.Request, next http.Handle
 		routed: &e.request, writer: &e.writer,
 	}
 	if len(e.current.cookies) > 0 && !e.current.readOnly {
-		e.current.turns = sessionhttp.NewTurns(r)
+		e.current.turns = e.turns.Begin(r, &e.request)
 	}
 	e.current.state = &e.current
 	if err := e.current.arrive(); err != nil {
+		e.current.turns.End()
 		e.current.fail(w, err)
 		return
 	}

@@ -298,6 +298,9 @@ func TestLoginConcurrent(t *testing.T) {
 				if err != nil || got.User() != "ann" {
 					t.Fatalf("Load() = %v, want a session of ann", err)
 				}
+				if locking == rules.Exclusive && got.Len() == 0 { // it has queued behind the first login
+					continue
+				}
 				n.expectContent(got, map[string]string{"cart": "book"})
 				carts[got.ID()] = true
 			}

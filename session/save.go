@@ -188,7 +188,7 @@ func (c *requestState) commit(ctx context.Context, s *sessiondb.Session, req ses
 		c.turns.Failed(s.ID(), err)
 		return err
 	}
-	c.turns.Saved(s, req.Response.Route, req.Response.Status != 0) // only the final save knows its status
+	c.turns.Saved(c.db, s, req.Response, req.Response.Status != 0) // only the final save knows its status
 	return nil
 }
 

@@ -47,7 +47,7 @@ type arrival struct {
 	cookies  []string      // the Cookie header as it arrived; the handler may later change request.Header
 	began    proto.Version // when the request arrived; shows whether it began before a concurrent login
 	writer   *responseWriter
-	turns    *sessionhttp.Turns // nil unless the request is an action that has a cookie and may modify its session
+	turns    *sessionhttp.Turns // nil unless the request is an action or GET that has a cookie and may modify its session
 }
 
 // stage is how far a request has got with loading its session.
@@ -102,8 +102,7 @@ type requestLock struct {
 	since time.Time        // when Tick first saw that the lock was held
 	lost  error            // set if the lock was held too long or could not be retaken; fails the next save
 
-	asked  bool // the handler has called Lock
-	blocks int  // calls of WithLock in progress
+	blocks int // calls of WithLock in progress
 
 	// outerTurn is a semaphore that lets one goroutine of the request at a time enter WithLock. Nested calls of
 	// WithLock use another semaphore; see blockTurn. outerOnce creates outerTurn on first use. requestState.mu cannot

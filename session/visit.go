@@ -123,8 +123,7 @@ func (c *requestState) loadOnFirstUse(ctx context.Context) error {
 		defer cancel()
 		s, outdated, err = c.load(detached, &c.storage, false)
 	}
-	// A request that begins by locking its session waits for the lock instead, and then loads the session again.
-	if s != nil && !c.lock.asked && !c.responded {
+	if s != nil && !c.responded {
 		s = c.turns.Take(ctx, c.db, s)
 	}
 	if s == nil && err == nil && c.visited != nil {
@@ -260,6 +259,7 @@ func (c *requestState) visit(
 ) (*sessiondb.Session, error) {
 	if exclusive {
 		readEarly(c.request)
+		c.takeTurnBeforeLock(ctx, token)
 		s, err := c.db.Locker().AcquireCookie(ctx, token, c.began)
 		if !errors.Is(err, ErrGone) {
 			return s, err
@@ -276,6 +276,16 @@ func (c *requestState) visit(
 		s.ReadKeys()
 	}
 	return s, err
+}
+
+// takeTurnBeforeLock makes an unlocked action wait for a locked one, instead of losing to it.
+func (c *requestState) takeTurnBeforeLock(ctx context.Context, token sessiondb.Token) {
+	if !c.turns.MayWait(c.db) {
+		return
+	}
+	if s, err := c.db.LoadCookie(ctx, new(sessiondb.Session), token, sessiondb.LoadOptions{Lazy: true}); err == nil {
+		c.turns.Take(ctx, c.db, s)
+	}
 }
 
 // keepAlive resets the idle timeout of the request's session if the session is about to expire. The caller must hold

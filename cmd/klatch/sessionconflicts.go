@@ -54,6 +54,9 @@ func writeConflicts(w io.Writer, conflicts admin.Conflicts) {
 		writeRace(w, race)
 		fmt.Fprintln(w)
 	}
+	for _, setting := range races.LockPaths(conflicts.Races) {
+		fmt.Fprintf(w, "To lock the paths, add to the application's settings: %s\n\n", setting)
+	}
 	fmt.Fprintln(w, races.Advice)
 }
 
@@ -68,16 +71,17 @@ func writeRace(w io.Writer, race races.Race) {
 		fmt.Fprintf(w, "  %s\t%s\t%d\t%d\t%d\t%s\n", cmp.Or(strings.Join(first, ", "), "-"),
 			terminal.Escape(e.String()), e.Overwritten, e.Dropped, e.Refused, e.Last.Format(time.RFC3339))
 	}
-	for _, setting := range race.Cures() {
-		fmt.Fprintf(w, "To lock these paths, add to the application's settings: %s\n", setting)
+	if cure := race.Cure(); cure != "" {
+		fmt.Fprintln(w, terminal.Escape(cure))
 	}
 }
 
 func writeWaits(w io.Writer, waits []races.Waiting) {
 	fmt.Fprintln(w, "Waits for a turn:")
-	fmt.Fprintln(w, "  ROUTE\tGRANTED\tGAVE UP\tLAST")
+	fmt.Fprintln(w, "  ROUTE\tWAITED FOR\tGRANTED\tGAVE UP\tMEAN WAIT\tLAST")
 	for _, e := range waits {
-		fmt.Fprintf(w, "  %s\t%d\t%d\t%s\n",
-			terminal.Escape(e.String()), e.Granted, e.GaveUp, e.Last.Format(time.RFC3339))
+		fmt.Fprintf(w, "  %s\t%s\t%d\t%d\t%s\t%s\n", terminal.Escape(e.String()), terminal.Escape(e.Holder.String()),
+			e.Granted, e.GaveUp, e.Mean(), e.Last.Format(time.RFC3339))
 	}
+	fmt.Fprintln(w, races.WaitAdvice)
 }

@@ -113,7 +113,7 @@ func (c Call) login(ch *change, save loginFunc) error {
 	if err != nil {
 		return err
 	}
-	c.endTurn()
+	c.endTurn(ch.response.Path)
 	body := sessionBody{Session: s, seen: ch.Seen, result: ch.result(s.LastSave())}
 	if ch.logsOut() {
 		body.minimal = c.reserveSession(s) != nil // nothing may keep a logout out

@@ -123,10 +123,10 @@ func (c Call) getSession() error {
 		return err
 	}
 	var s *sessiondb.Session
-	switch {
+	switch state, _ := c.turn(); {
 	case a == nil:
 		s, err = c.sessions.Load(c.Context(), c.id, load)
-	case c.Request.Header.Get(turnHeader) != turnWait:
+	case state != turnWait:
 		s, err = c.loadInTurn(a, load)
 	default:
 		defer c.allowWait(actions.MaxWait)()
@@ -142,7 +142,7 @@ func (c Call) getSession() error {
 	}
 	err = c.writeLoaded(s)
 	if err != nil && a != nil { // a client takes no ticket from an error
-		a.Return()
+		a.Return("")
 		c.W.Header().Del(turnHeader)
 	}
 	return err
@@ -191,7 +191,11 @@ func (c Call) save(ch *change) error {
 	if err != nil {
 		return err
 	}
-	req.Action = a != nil
+	req.Action = a != nil && !a.IsLink()
+	if response := &req.Response; response.Method != "" { // a request names no action for another's session
+		plainExpress := response.Framework == "express" && ch.snapshot.Reads.Unknown
+		response.Unlockable = plainExpress || (a == nil && c.cookie.Secret != "")
+	}
 	defer c.allowWait(req.Wait)()
 	body := sessionBody{seen: ch.Seen}
 	apply := func(s *sessiondb.Session) error {
@@ -294,7 +298,7 @@ func (c Call) deleteSession() error {
 	if deleted.Intact && c.operation == nil { // a replay could not repeat the header
 		c.SetHeader("Klatch-Last-Version", deleted.Last.Version().String())
 	}
-	c.endTurn()
+	c.endTurn("")
 	c.finishLogout(deleted.Unconfirmed)
 	return c.noContent()
 }

@@ -2,11 +2,14 @@ package api
 
 import (
 	"fmt"
-	"slices"
 	"strings"
+	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/races"
 )
 
 const (
@@ -49,16 +52,11 @@ func TestSecondActionLoadsAfterTheFirstHasSaved(t *testing.T) {
 			t.Errorf("the second action has loaded %s, want the first one's cart", second.text)
 		}
 
-		waits := r.manager.Waits(r.tenant.Space)
-		if len(waits) != 1 || waits[0].Path != "/cart" || waits[0].Granted != 1 {
-			t.Errorf("waits = %v, want one granted for /cart", waits)
-		}
-
-		// An explicit save on a new route keeps the turn.
+		// The first explicit save on a route keeps the turn.
 		body = second.naming(`"attributes":{"cart":[1,2]}`, "")
-		r.expectTurn(r.expect(200, "POST", save, body, cookie, action(2, "/cart"), second.echo(turnHeader)), "at=n1")
+		r.expectTurn(r.expect(200, "POST", save, body, cookie, action(2, "/new"), second.echo(turnHeader)), "at=n1")
 		r.expectTurn(r.expect(200, "GET", current, "", cookie, action(3, "/cart")), turnBusy)
-		r.expect(204, "DELETE", turnPath, "", cookie, action(2, "/cart"), second.echo(turnHeader))
+		r.expect(204, "DELETE", turnPath, "", cookie, action(2, "/new"), second.echo(turnHeader))
 		r.expectTurn(r.expect(200, "GET", current, "", cookie, action(3, "/cart")), "at=n1")
 		r.expectAttributes(cookie, `{"cart":[1,2]}`)
 	})
@@ -109,31 +107,88 @@ func TestActionWithoutItsTurnIsRefused(t *testing.T) {
 	}
 }
 
-// quietAfter is the number of requests without a change after which a route takes no turns.
-const quietAfter = 16
-
-func TestQuietRouteTakesTurnsAfterTwoActionsHaveMadeTheSameChange(t *testing.T) {
-	r := newRig(t)
-	cookie := r.start(`{"n":1}`)
-	var read testResponse
-	for id := range quietAfter + 2 {
-		if read = r.expect(200, "GET", current, "", cookie, action(id, "/graphql")); id < quietAfter {
-			r.expect(204, "DELETE", turnPath, "", cookie, action(id, "/graphql"), read.echo(turnHeader))
-		}
+// waitBehind lets some actions on one path wait for another, which returns its turn after a second.
+func (r *rig) waitBehind(cookie, holder, waiter string, count int) {
+	r.t.Helper()
+	path, _, _ := strings.Cut(holder, " ")
+	first := r.expect(200, "GET", current, "", cookie, action(100, path))
+	var waiting sync.WaitGroup
+	for id := range count {
+		waiting.Go(func() {
+			path, _, _ := strings.Cut(waiter, " ")
+			read := r.expectTurn(r.do("GET", current, "", cookie, action(id, path), waitForTurn), "at=n1")
+			r.expect(204, "DELETE", turnPath, "", cookie, action(id, waiter), read.echo(turnHeader))
+		})
 	}
-	body := r.expectTurn(read, "").naming(`"attributes":{"n":2}`, `,"attributes":{"n":1},"read":["n"]`)
-	r.expect(200, "POST", save, body, cookie, action(quietAfter, "/graphql"))
-	r.expect(200, "POST", save, body, cookie, action(quietAfter+1, "/graphql"))
-	r.expectTurn(r.expect(200, "GET", current, "", cookie, action(quietAfter+2, "/graphql")), "at=n1")
+	time.Sleep(time.Second)
+	r.expect(204, "DELETE", turnPath, "", cookie, action(100, holder), first.echo(turnHeader))
+	waiting.Wait()
 }
 
-func TestRouteThatChangesOnlyStampsTakesNoTurn(t *testing.T) {
+func TestWaitsNameTheFrameworksRoutesAndTheTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.waitBehind(r.start(`{}`), "/api/export/sesame /api/export/%7Bname%7D", "/api/cart/tea /api/cart/:item", 1)
+		got := fmt.Sprint(r.manager.Waits(r.tenant.Space)[0].Route)
+		for _, w := range r.manager.Waits(r.tenant.Space) {
+			got += fmt.Sprint(" behind ", w.Holder, " ", w.Granted, " ", w.Mean())
+		}
+		if want := "POST /api/cart/:item behind POST /api/export/{name} 1 1s"; got != want {
+			t.Errorf("waits = %s, want %s", got, want)
+		}
+	})
+}
+
+func TestQuietRouteRefusesAnEqualIncrementAndTakesTurnsAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		cookie := r.start(`{"n":1}`)
+		r.waitBehind(cookie, "/graphql", "/graphql", 16)
+		read := r.expectTurn(r.expect(200, "GET", current, "", cookie, action(20, "/graphql")), "")
+		body := read.naming(`"attributes":{"n":2}`, `,"attributes":{"n":1},"read":["n"]`)
+		r.expect(200, "POST", save, body, cookie, action(20, "/graphql"))
+		r.expectProblem(409, "conflict", "POST", save, body, cookie, action(21, "/graphql"))
+		r.expectTurn(r.expect(200, "GET", current, "", cookie, action(22, "/graphql")), "at=n1")
+	})
+}
+
+func TestExemptRouteNeitherWaitsNorBlocksButIsValidated(t *testing.T) {
 	r := newRig(t)
-	cookie := r.start(`{"token":"aaaaaaaaaaaaaaaa"}`)
-	for i, want := range append(slices.Repeat([]string{"at=n1"}, quietAfter), "", "") {
-		read := r.expectTurn(r.expect(200, "GET", current, "", cookie, action(i, "/graphql")), want)
-		body := read.naming(fmt.Sprintf(`"attributes":{"token":"aaaaaaaaaaaaaa%02d","flash":%[1]d}`, i), "")
-		r.expect(200, "POST", save, body, cookie, action(i, "/graphql"), read.echo(turnHeader)+lastSave)
+	patterns, _ := races.ParsePatterns([]string{"POST /räume/:id"})
+	r.tenant.Sessions = *r.manager.Tenant(r.tenant.Space, sessiondb.Settings{NoWait: patterns})
+	cookie, poll := r.start(`{"n":1}`), action(1, "/r%C3%A4ume/tea/poll")
+	read := r.expectTurn(r.expect(200, "GET", current, "", cookie, poll), "")
+	r.expectTurn(r.expect(200, "GET", current, "", cookie, action(2, "/cart")), "at=n1")
+	r.expectTurn(r.expect(200, "GET", current, "", cookie, poll), "")
+	body := read.naming(`"attributes":{"n":2}`, `,"attributes":{"n":1},"read":["n"]`)
+	r.expect(200, "POST", save, body, cookie, action(2, "/cart"))
+	r.expectProblem(409, "conflict", "POST", save, body, cookie, poll)
+}
+
+func TestWhichGetsBecomeLinks(t *testing.T) {
+	r := newRig(t)
+	for i, c := range []struct {
+		change         string
+		status, clicks int
+		want           string
+	}{
+		{`"cart":[1]`, 303, 1, "at=n1"},
+		{`"cart":[1]`, 200, 2, "at=n1"},
+		{`"cart":[1]`, 200, 1, ""},
+		{`"views":2`, 200, 2, ""},
+		{`"next":"/cart","flash":"Log in.","csrf":"a"`, 302, 1, ""},
+	} {
+		cookie := r.start(`{"cart":[],"views":1}`)
+		link := func(id int) string { return fmt.Sprintf("%s: none %d GET /shop?%c", turnHeader, id, 'a'+i) }
+		read := r.expectTurn(r.expect(200, "GET", current, "", cookie, link(0)), "")
+		body := read.naming(`"attributes":{`+c.change+`}`, fmt.Sprintf(
+			`,"attributes":{"cart":[],"views":1},"read":["cart","views"],"method":"GET","status":%d`, c.status))
+		for id := range c.clicks {
+			r.expect(200, "POST", save, body, cookie, link(id))
+		}
+		if got := r.expect(200, "GET", current, "", cookie, link(3)).header.Get(turnHeader); got != c.want {
+			t.Errorf("%+v: %s = %q", c, turnHeader, got)
+		}
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"klatch/internal/sessiondb/actions"
 	"klatch/internal/sessiondb/races"
 	"klatch/internal/sessiondb/rules"
 	"klatch/proto"
@@ -71,21 +72,26 @@ func (m *Manager) Conflicts(tenant string) []races.Entry { return m.conflicts.En
 // Rivals returns the search for the first routes of all tenants' conflicts, which the node runs.
 func (m *Manager) Rivals() *races.Rivals { return m.rivals }
 
-// noteWait counts and lists an action that has waited for its turn.
-func (m *Manager) noteWait(route races.Route, took time.Duration, granted bool) {
-	wait := races.Waiting{Route: route, Last: m.Now().UTC()}
-	if granted {
-		wait.Granted = 1
+// noteWait counts and lists an action that has waited for its turn. One that is still busy will wait again.
+func (m *Manager) noteWait(taken actions.Taken, took time.Duration, granted bool) {
+	waits := races.Waits{Seconds: took.Seconds()}
+	switch {
+	case granted:
+		waits.Granted = 1
 		m.turnWaits.Observe(took)
-	} else {
-		wait.GaveUp = 1
+	case !taken.Busy:
+		waits.GaveUp = 1
 		m.futileWaits.Observe(took)
 	}
-	m.waits.Add(m.tenant, wait)
+	if taken.Wait.Holder != 0 {
+		m.waits.Add(m.tenant, taken.Wait, waits, m.Now().UTC())
+	}
 }
 
 // Waits is like Conflicts for the routes whose actions have waited for turns.
-func (m *Manager) Waits(tenant string) []races.Waiting { return m.waits.Routes(tenant, m.Now()) }
+func (m *Manager) Waits(tenant string) []races.Waiting {
+	return m.waits.Routes(tenant, m.Now(), m.turns.Name)
+}
 
 // Racing returns the names of all tenants that have had a conflict on this node in the last hour.
 func (m *Manager) Racing() []string {

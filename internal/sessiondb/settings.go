@@ -9,6 +9,7 @@ import (
 
 	"klatch/internal/clock"
 	"klatch/internal/record/quota"
+	"klatch/internal/sessiondb/races"
 	"klatch/internal/sessiondb/rules"
 	"klatch/internal/setting"
 )
@@ -64,6 +65,11 @@ func (s *Settings) Table() []setting.Setting {
 			Value: setting.Choice(&s.NoTurns, map[string]bool{"on": false, "off": true}),
 			Help: "`mode` for the actions of one session, such as POSTs: " +
 				"on (they take turns) or off (they overlap, and one of two that conflict fails)"},
+		{Key: "session.no-wait", PerTenant: true,
+			Value: setting.Phrases(&s.NoWait, "up to 100 routes, such as POST /poll,/rooms/:id/events",
+				races.ParsePatterns),
+			Help: "`routes` that neither wait for a turn nor keep others waiting, such as a long poll: " +
+				"POST /poll,/rooms/:id/events; their saves are still validated"},
 		{Key: "session.independent", Default: "default", PerTenant: true, MustAgree: true,
 			Value: setting.Names(&s.Independent, "up to 100 names or prefixes, such as default,lastSeen,hint.*",
 				"end the name before it with *", parseIndependent),

@@ -10,7 +10,9 @@ import (
 
 type conflictsPage struct {
 	admin.Conflicts
-	Advice []string // paragraphs
+	LockPaths  []string
+	Advice     []string // paragraphs
+	WaitAdvice string
 }
 
 func listConflicts(r page.Request) (any, error) {
@@ -18,5 +20,6 @@ func listConflicts(r page.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return conflictsPage{r.Admin.Conflicts(r.Context(), tenant), strings.Split(races.Advice, "\n\n")}, nil
+	found := r.Admin.Conflicts(r.Context(), tenant)
+	return conflictsPage{found, races.LockPaths(found.Races), strings.Split(races.Advice, "\n\n"), races.WaitAdvice}, nil
 }

@@ -6,7 +6,6 @@ import (
 	"sync"
 
 	"klatch/internal/sessiondb"
-	"klatch/internal/sessiondb/actions"
 	"klatch/internal/sessionhttp"
 )
 
@@ -23,7 +22,7 @@ type requestTurns struct {
 // The middleware ends them when the response starts. Without it, only the request's context can end them, so a request
 // that no http.Server has received takes none. A test's context, for example, outlasts its requests.
 func (t *requestTurns) of(r *http.Request) *sessionhttp.Turns {
-	if !actions.IsAction(r.Method) {
+	if !sessionhttp.MayTakeTurns(r) {
 		return nil
 	}
 	ctx, cookies := r.Context(), r.Header["Cookie"]
@@ -33,7 +32,7 @@ func (t *requestTurns) of(r *http.Request) *sessionhttp.Turns {
 	if len(cookies) == 0 || ctx.Done() == nil || ctx.Value(http.ServerContextKey) == nil {
 		return nil
 	}
-	entry, known := t.all.LoadOrStore(&cookies[0], sessionhttp.NewTurns(r))
+	entry, known := t.all.LoadOrStore(&cookies[0], new(sessionhttp.Turns).Begin(r, r))
 	turns := entry.(*sessionhttp.Turns)
 	if !known {
 		context.AfterFunc(ctx, func() {
@@ -53,7 +52,7 @@ func (v *view) commit(
 	if err != nil {
 		turns.Failed(v.session.ID(), err)
 	} else if changed {
-		turns.Saved(v.session, req.Response.Route, false)
+		turns.Saved(db, v.session, req.Response, false)
 	}
 	return err
 }

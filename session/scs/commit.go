@@ -26,7 +26,7 @@ type commit struct {
 	own     content       // the values and deadline that the request wants to save
 	encoded []byte        // the field own in encoded form, as scs has passed it to CommitCtx
 	expiry  time.Time
-	turns   *sessionhttp.Turns // nil unless the request is an action inside klatch's middleware
+	turns   *sessionhttp.Turns // nil unless the request is an action or GET inside klatch's middleware
 }
 
 // create saves a new session. It fails with rules.ErrExists if the token has been used before.
@@ -215,7 +215,7 @@ func (c *commit) trySave(ctx context.Context, response rules.Response) (rules.Re
 	case result.refusal != nil:
 		return rules.Result{}, result.refusal
 	}
-	c.turns.Saved(saved, unknownRoute, false)
+	c.turns.Saved(c.db, saved, rules.Response{Route: unknownRoute}, false)
 	if result.current {
 		c.known.version = saved.Version()
 	}
@@ -228,7 +228,7 @@ func (c *commit) trySave(ctx context.Context, response rules.Response) (rules.Re
 // isRealAction reports whether the commit is an action's, and changes more than stamps and independent values. The node
 // cannot tell, because it sees all values as one opaque attribute.
 func (c *commit) isRealAction() bool {
-	if c.turns == nil || c.known.content == nil || bytes.Equal(c.known.content, c.encoded) {
+	if !c.turns.IsAction() || c.known.content == nil || bytes.Equal(c.known.content, c.encoded) {
 		return false
 	}
 	snapshot, err := c.store.decode(c.known.content)
@@ -276,7 +276,7 @@ func (c *commit) apply(current *sessiondb.Session, response rules.Response) (app
 	var keys []string
 	keys, result.Result, result.refusal = c.db.ValidateDecoded(rules.DecodedSave{
 		Snapshot: snapshot.values, Own: c.own.values, Latest: latest.values, Version: current.Version(),
-		Response: response, Action: c.turns != nil, AfterAction: current.ChangedByActionSince(c.known.version),
+		Response: response, Action: c.turns.IsAction(), AfterAction: current.ChangedByActionSince(c.known.version),
 	})
 	if result.refusal != nil {
 		return result, nil //nolint:nilerr // see applied.refusal

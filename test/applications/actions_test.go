@@ -39,6 +39,14 @@ func doNothing(*remote, int) {}
 type route struct {
 	path   func() string
 	handle handler
+	isLink bool // it is a GET that redirects
+}
+
+func (to route) methodAndStatus() (method string, status int) {
+	if to.isLink {
+		return http.MethodGet, http.StatusSeeOther
+	}
+	return http.MethodPost, http.StatusOK
 }
 
 // action is a request to a route.
@@ -102,7 +110,7 @@ func (v *shopper) get(name string) (value string) {
 func (v *shopper) newRoute(handle handler) route {
 	word := newWord()
 	path := "/remote/" + word + "/" + word // a node also learns from paths with the same beginning or end
-	return v.teach(route{func() string { return path }, handle})
+	return v.teach(route{path: func() string { return path }, handle: handle})
 }
 
 // teach sends requests one at a time, if the story is about known routes. Their numbers are negative. Each node counts
@@ -114,7 +122,19 @@ func (v *shopper) teach(to route) route {
 	for n := range 2 * lessons {
 		a := v.begin(to, -1-n)
 		to.handle(a.remote, a.n)
-		a.finish().want(v.t, http.StatusOK)
+		a.finish().want(v.t, a.status)
+	}
+	return to
+}
+
+// quieten sends overlapping requests, if the story is about known routes, until the nodes let them take no turns.
+func (v *shopper) quieten(to route) route {
+	for rounds := 0; v.known && rounds < 2*lessons; rounds++ {
+		taught := to
+		taught.handle = func(r *remote, n int) { to.handle(r, -1-n) }
+		if waits, _ := v.waits(func() { v.sendAtOnce(taught, lessons).completeAll() }); waits == 0 && rounds > 1 {
+			break
+		}
 	}
 	return to
 }
@@ -122,7 +142,8 @@ func (v *shopper) teach(to route) route {
 // begin sends an action, and returns once its handler has the session.
 func (v *shopper) begin(to route, n int) action {
 	v.t.Helper()
-	return action{v.tab().remoteAt(http.MethodPost, to.path(), http.StatusOK), to, n}
+	method, status := to.methodAndStatus()
+	return action{v.tab().remoteAt(method, to.path(), status), to, n}
 }
 
 // complete runs the handler of an action that has begun, and counts a refusal. It reports whether there was none.
@@ -134,7 +155,7 @@ func (v *shopper) complete(a action) (succeeded bool) {
 
 func (v *shopper) end(a action) (succeeded bool) {
 	v.t.Helper()
-	if a.finish().want(v.t, http.StatusOK, http.StatusConflict).status == http.StatusConflict {
+	if a.finish().want(v.t, a.status, http.StatusConflict).status == http.StatusConflict {
 		v.refused++
 		return false
 	}
@@ -155,7 +176,8 @@ func (v *shopper) sendAtOnce(to route, count int) *volley {
 	all.begun = make(chan action, count)
 	all.failed = make(chan page, count)
 	for n := range count {
-		r := v.tab().sendRemote(http.MethodPost, to.path(), http.StatusOK)
+		method, status := to.methodAndStatus()
+		r := v.tab().sendRemote(method, to.path(), status)
 		go func() {
 			select {
 			case <-r.results:

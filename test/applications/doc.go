@@ -23,7 +23,7 @@
 //	POST   /logout                        logs out
 //	POST   /renew[?flush=1]               logs in again as the user that it has read, with flush in a new session
 //	any    /remote?id=ID&status=N         runs the test's commands on the session, also below /locked; see below
-//	POST   /remote/…                      does the same, and gives TestCasesWithTurns any number of routes
+//	any    /remote/…                      does the same, and gives TestCasesWithTurns any number of routes
 //
 // Reading or changing a session that lacks "created" gives 404. Otherwise, the response is JSON:
 //

@@ -141,6 +141,7 @@ func (kind histories) generate(seed uint64, in integration, logsIn bool) serialt
 		history = history.WithRotations(seed)
 	}
 	history.Actions = serialtest.Actions{Protected: !in.stock(), EmptyEnds: in.onlyDict()}
+	history.MergesObjects = in.sharesObjects()
 	return history
 }
 

@@ -110,9 +110,7 @@ func TestOverlaps(t *testing.T) {
 			}
 
 			run("CartTotal", in.testCartTotal)
-			if !in.application.onSpringSession() { // which allows write skew, as on Redis; see TestSpringSession
-				run("PasswordReset", testPasswordReset)
-			}
+			run("PasswordReset", testPasswordReset)
 			run("PasswordResetAcrossLogin", testPasswordResetAcrossLogin)
 			run("SlowCartPage", testSlowCartPage)
 			if !in.stock() {

@@ -34,9 +34,15 @@ var turnStories = []struct {
 	{name: "Uploads", play: upload, lostWhole: 19, lostByAttribute: 19},
 	{name: "Payment", play: payTwice, lostWhole: 1, lostByAttribute: 1, lostShared: 1},
 	{name: "InvalidForms", play: countAfterInvalidForms, lostWhole: 1, lostByAttribute: 1, lostShared: 1},
+	{name: "FormToken", play: orderTwiceWithOneToken, lostWhole: 1, lostByAttribute: 1, lostShared: 1},
+	{name: "Address", play: chooseAddressBesideItems, lostWhole: 1, lostByAttribute: 1},
+	{name: "Links", play: followTwoLinks, lostWhole: 5, lostByAttribute: 5, only: knowsItsResponse},
+	{name: "SlowUploads", play: uploadSlowly, only: hasOwnWaitLoop},
+	{name: "BesideExport", play: workBesideExport, only: func(in integration) bool { return in.merges() }},
+	{name: "LockedPayment", play: addBesideLockedPayment, only: locksPaths},
 	{name: "Queries", play: query(readCart)},
 	{name: "StampedQueries", play: query(stampTime)},
-	{name: "TokenRefresh", play: query(refreshTokens)},
+	{name: "TokenRefresh", play: refreshAtOnce},
 	{name: "RollingToken", play: rollTokenBesideAction},
 	{name: "UploadBesideRollingToken", play: rollTokenBesideUpload},
 	{name: "DoubleLogout", play: logOutTwice},
@@ -162,7 +168,10 @@ func lacksPassport(in integration) bool { return in.application.Name != Express.
 
 // payTwice double-clicks a payment of five seconds. A second charge counts as a lost change.
 func payTwice(v *shopper) {
-	pay := v.newRoute(func(r *remote, n int) { r.Set("paid", strconv.Itoa(n)) })
+	pay := v.newRoute(func(r *remote, n int) {
+		r.Get("paid")
+		r.Set("paid", strconv.Itoa(n))
+	})
 	v.set(serialtest.State{"paid": "false"})
 	charges := 0
 	for clicks := v.sendAtOnce(pay, 2); clicks.pending > 0; {
@@ -186,7 +195,7 @@ func payTwice(v *shopper) {
 func countAfterInvalidForms(v *shopper) {
 	v.set(serialtest.State{"count": "0"})
 	form := v.newRoute(func(r *remote, _ int) { r.Set("count", strconv.Itoa(decode[int](r.t, r.Get("count"))+1)) })
-	for range 6 {
+	for range 3 * lessons {
 		v.end(v.begin(form, 0))
 	}
 	v.set(serialtest.State{"count": "0"})
@@ -204,6 +213,118 @@ func countAfterInvalidForms(v *shopper) {
 	v.lost = 2 - v.refused - decode[int](v.t, v.get("count"))
 }
 
+// A form's token is checked, and replaced by a random one. A second order counts as a lost change.
+func orderTwiceWithOneToken(v *shopper) {
+	v.set(serialtest.State{"formToken": newToken()})
+	order := v.newRoute(func(r *remote, _ int) {
+		r.Get("formToken")
+		r.Set("formToken", newToken())
+	})
+	sent, orders := v.get("formToken"), 0
+	for clicks := v.sendAtOnce(order, 2); clicks.pending > 0; {
+		var accepted []action
+		for _, a := range clicks.gather(timeToQueue) {
+			if a.Get("formToken") == sent {
+				accepted = append(accepted, a)
+			} else {
+				v.end(a)
+			}
+		}
+		orders += len(accepted)
+		v.completeEach(accepted)
+	}
+	v.lost = orders - 1
+}
+
+// overtake sends a quick action while a slow one has the session. It ends first, unless it waits for its turn.
+func (v *shopper) overtake(slow action, quick route) {
+	second := v.sendAtOnce(quick, 1)
+	timeout := time.After(timeToQueue)
+	if v.in.stock() {
+		timeout = nil
+	}
+	if a, begun := second.next(timeout); begun {
+		v.complete(a)
+	}
+	v.complete(slow)
+	second.completeAll()
+}
+
+func chooseAddressBesideItems(v *shopper) {
+	setMember := func(member string) handler {
+		return func(r *remote, n int) {
+			order := decode[map[string]int](r.t, r.Get("order"))
+			order[member] = 100 + n
+			r.Edit("order", fmt.Sprintf(`{"address":%d,"items":%d}`, order["address"], order["items"]))
+		}
+	}
+	v.set(serialtest.State{"order": `{"address":0,"items":0}`})
+	items, address := v.newRoute(setMember("items")), v.newRoute(setMember("address"))
+	v.overtake(v.begin(items, 0), address)
+	if v.refused == 0 && v.get("order") != `{"address":100,"items":100}` {
+		v.lost++
+	}
+}
+
+// scs does not tell its store the request, so its links take no turns.
+func knowsItsResponse(in integration) bool { return !strings.HasPrefix(in.sessions, "scs") }
+
+// A link's first double click on a node can lose an item.
+func followTwoLinks(v *shopper) {
+	word := newWord()
+	link := route{path: func() string { return "/remote/" + word }, handle: addItem("cart"), isLink: true}
+	for round := range 4 + 5 {
+		v.set(serialtest.State{"cart": "{}"})
+		v.sent += round // so that each server gets to be second
+		if clicks := v.sendAtOnce(link, 2).completeAll(); round >= 4 {
+			v.countLost("cart", clicks...)
+		}
+	}
+}
+
+// These have one implementation each of the waits for a turn.
+func hasOwnWaitLoop(in integration) bool {
+	return slices.Contains([]string{Go.Name, Express.Name, Flask.Name, Jetty.Name}, in.application.Name) &&
+		in.merges() && in.mode != "sticky"
+}
+
+// Six uploads of two seconds each take longer than one wait.
+func uploadSlowly(v *shopper) {
+	if !v.known {
+		return
+	}
+	uploads := v.sendAtOnce(v.newRoute(addItem("cart")), 6)
+	for uploads.pending > 0 {
+		v.countLost("cart", v.completeEach(uploads.gather(2*time.Second))...)
+	}
+}
+
+// Neither a change of another attribute nor a logout waits for a slow export, once the node knows their routes.
+func workBesideExport(v *shopper) {
+	v.set(serialtest.State{"exports": "{}"})
+	export, add, logout := v.newRoute(addItem("exports")), v.newRoute(addItem("cart")), v.newRoute(doNothing)
+	if v.during(v.begin(export, 0), add) {
+		v.countLost("exports", 0)
+		v.countLost("cart", 0)
+	}
+	if !v.known {
+		export = v.newRoute(addItem("exports"))
+	}
+	logout.handle = func(r *remote, _ int) { r.run("destroy") }
+	export.handle = doNothing
+	v.during(v.begin(export, 0), logout)
+}
+
+func locksPaths(in integration) bool { return in.merges() && !in.application.onWebFlux() }
+
+// Only the payment's path is locked. The addition waits for it all the same.
+func addBesideLockedPayment(v *shopper) {
+	add := v.newRoute(addItem("cart"))
+	pay := v.teach(route{path: func() string { return "/locked/remote" }, handle: addItem("cart")})
+	v.overtake(v.begin(pay, 1), add)
+	v.countLost("cart", 0, 1)
+}
+
 // stampTime uses a name that is not independent.
 func stampTime(r *remote, _ int) {
 	r.Get("seenAt")
@@ -212,10 +333,12 @@ func stampTime(r *remote, _ int) {
 
 func newToken() string { return strconv.Quote(rand.Text()) }
 
-func refreshTokens(r *remote, _ int) {
+// refreshTokens finds the tokens expired, unless it only teaches the nodes.
+func refreshTokens(r *remote, n int) {
 	for _, name := range []string{"accessToken", "refreshToken"} {
-		r.Get(name)
-		r.Set(name, newToken())
+		if r.Get(name); n >= 0 {
+			r.Set(name, newToken())
+		}
 	}
 }
 
@@ -223,7 +346,7 @@ func refreshTokens(r *remote, _ int) {
 func query(handle handler) func(*shopper) {
 	return func(v *shopper) {
 		v.page(func(r *remote) { handle(r, 0) }) // a new attribute would be a real change
-		to := v.newRoute(handle)
+		to := v.quieten(v.newRoute(handle))
 		if v.known {
 			v.wantNoWait(func() { v.completeEach(v.sendAtOnce(to, 6).meet()) })
 			return
@@ -232,6 +355,15 @@ func query(handle handler) func(*shopper) {
 		v.completeEach(queries.gather(time.Second))
 		v.completeEach(queries.meet())
 	}
+}
+
+// On a quiet route, six refreshes overlap. On any other they take turns, so a real handler refreshes only once.
+func refreshAtOnce(v *shopper) {
+	if v.known {
+		query(refreshTokens)(v)
+		return
+	}
+	v.sendAtOnce(v.newRoute(refreshTokens), 6).completeAll()
 }
 
 // rollToken replaces a token, as some middlewares do in each request.
@@ -252,7 +384,11 @@ func (v *shopper) during(slow action, quick route) (succeeded bool) {
 func rollTokenBesideAction(v *shopper) {
 	v.set(serialtest.State{"token": newToken()})
 	slow, quick := v.newRoute(rollToken), v.newRoute(rollToken)
-	v.during(v.begin(slow, 0), quick)
+	if v.known { // the nodes cannot tell this token from a form's
+		v.overtake(v.begin(slow, 0), quick)
+	} else {
+		v.during(v.begin(slow, 0), quick)
+	}
 }
 
 func rollTokenBesideUpload(v *shopper) {
@@ -310,7 +446,7 @@ func submitBesidePoll(v *shopper) {
 func sendBesideSockJSPoll(v *shopper) {
 	transport := func() route {
 		last := newWord()
-		return v.teach(route{func() string { return "/remote/042/" + newWord() + "/" + last }, readCart})
+		return v.teach(route{path: func() string { return "/remote/042/" + newWord() + "/" + last }, handle: readCart})
 	}
 	poll, send := transport(), transport()
 	v.during(v.begin(poll, 0), send)
@@ -376,14 +512,13 @@ func mutate(mutations int) func(*shopper) {
 	}
 }
 
-// Six widgets each save their own attribute through one route. Java's stock stores lose none of those, so there, and
-// in Go's middleware, they must not go on waiting for each other.
+// Six widgets each save their own attribute through one route. They must not go on waiting for each other, unless
+// the framework hides its reads.
 func saveWidgets(v *shopper) {
 	widgets := []string{"clock", "mail", "news", "stocks", "tasks", "weather"}
 	save := v.newRoute(func(r *remote, n int) { r.Set(widgets[max(n, -n)%len(widgets)], strconv.Itoa(n)) })
-	inJava := v.in.sharesObjects() || v.in.application.onSpringSession()
 	var succeeded []int
-	if v.known && (inJava || (v.site.embedsNodes() && v.in.merges())) {
+	if v.known && v.in.merges() {
 		v.wantNoWait(func() { succeeded = v.completeEach(v.sendAtOnce(save, len(widgets)).meet()) })
 	} else {
 		succeeded = v.sendAtOnce(save, len(widgets)).completeAll()
@@ -399,10 +534,13 @@ func saveWidgets(v *shopper) {
 type cost struct{ calls, writes int }
 
 // A page takes no turn, so an action must cost as much as a page with the same handler. Only one that changes nothing
-// on an unknown route has to return its turn with a call.
+// has to return its turn with a call, until its route is quiet.
 func compareCost(v *shopper) {
 	for name, handle := range map[string]handler{"change": addItem("cart"), "read": readCart} {
 		to := v.newRoute(handle)
+		if name == "read" {
+			v.quieten(to)
+		}
 		want, _ := v.measureCost(func() { v.page(func(r *remote) { handle(r, 0) }) })
 		got, returns := v.measureCost(func() { v.complete(v.begin(to, 1)) })
 		v.t.Logf("%s: an action costs %+v, and a page %+v", name, got, want)

@@ -26,8 +26,10 @@ import (
 var stablePackages = []string{".", "session", "session/gorilla", "session/scs", "server", "klatchtest"}
 
 // withdrawn matches the names whose removal has an upgrade step in the changelog: the RPCs by which nodes before 0.5.0
-// served the application caches. TestUpgradeCaches runs such nodes beside current ones.
-var withdrawn = regexp.MustCompile(`^rpc (appcache\.|handover\.|purge\.catch-up|purge\.\S+ \w+\.(Covers|Previous)\[)`)
+// served the application caches, and their hints on who waits for a turn. TestUpgradeCaches and TestUpgrade run such
+// nodes beside current ones.
+var withdrawn = regexp.MustCompile(`^rpc (appcache\.|handover\.|purge\.catch-up|` +
+	`purge\.\S+ \w+\.(Covers|Previous)\[|turn\.\S+ request\.(Lost|OftenChanges|RarelyChanges|Uses) )`)
 
 // TestNamesOfReleasesRemain checks that nothing on which users or peers depend by name is removed, renamed or given
 // another type. Like the files in Go's own api directory, names.txt has one line for each.

@@ -299,6 +299,6 @@ func TestConsoleShowsBothRoutesOfARace(t *testing.T) {
 	o := openConsole(t, all, "/")
 	o.reloadUntil("/conflicts", ".race",
 		`Saved first\tSaved second\tOverwrote the first.*\s+GET /theme/:name\s+GET /home\t1\t0\t0`)
-	o.waitFor(".race", `lockPaths: ["/home", "/theme"]`)
+	o.waitFor("#advice", `lockPaths: ["/home", "/theme"]`)
 	o.shoot("race")
 }

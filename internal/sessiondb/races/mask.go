@@ -1,6 +1,7 @@
 package races
 
 import (
+	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -25,6 +26,7 @@ const (
 
 // MaskRoute returns a route that is safe to show, and that keeps none of the request's memory alive.
 func MaskRoute(r Route) (masked Route) {
+	masked.Unlockable = r.Unlockable
 	if len(r.Framework) <= maxLabel && consistsOf(r.Framework, lowercase+"-") {
 		masked.Framework = strings.Clone(r.Framework)
 	}
@@ -57,6 +59,19 @@ func maskPath(path string) string {
 		}
 	}
 	return masked.String()
+}
+
+// ParameterNames returns the sorted names in a query, as one text.
+func ParameterNames(query string) string {
+	if query == "" {
+		return ""
+	}
+	names := strings.Split(query[:min(len(query), maxText)], "&")
+	for i, parameter := range names {
+		names[i], _, _ = strings.Cut(parameter, "=")
+	}
+	slices.Sort(names)
+	return "?" + strings.Join(slices.Compact(names), "&")
 }
 
 // MaskName returns an attribute's name as it may appear in a log or an error. Some libraries put a token into the name,

@@ -21,6 +21,8 @@ type Route struct {
 	Framework string `json:"framework,omitempty"`
 	Method    string `json:"method,omitempty"`
 	Path      string `json:"path,omitempty"` // the framework's pattern, or else the request's path
+	// Unlockable means that no lock path reaches the session, as when it is not that of the request's cookie.
+	Unlockable bool `json:"unlockable,omitempty"`
 }
 
 // String returns the method and the path.

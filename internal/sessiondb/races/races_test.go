@@ -78,7 +78,7 @@ func FuzzConflictIsSafeToShow(f *testing.F) {
 	f.Add(strings.Repeat("x", 1000), "GET", strings.Repeat("/é", 500), strings.Repeat("é", 500))
 	f.Fuzz(func(t *testing.T, framework, method, path, attribute string) {
 		log := NewLog()
-		warning := log.AddConflict("shop", overwritten(attribute, Route{framework, method, path}))
+		warning := log.AddConflict("shop", overwritten(attribute, Route{Framework: framework, Method: method, Path: path}))
 		for _, text := range []string{warning, log.Entries("shop", noon)[0].Framework} {
 			if len(text) > 5*maxText || strings.ContainsFunc(text, unprintable) {
 				t.Errorf("got %q, want one short line", text)
@@ -89,7 +89,7 @@ func FuzzConflictIsSafeToShow(f *testing.F) {
 
 func TestLogSuggestsNoCureForALogin(t *testing.T) {
 	log := NewLog()
-	poll := Route{"express", "GET", "/poll"}
+	poll := Route{Framework: "express", Method: "GET", Path: "/poll"}
 	got := log.AddConflict("shop", Entry{Route: poll, Counts: Counts{Dropped: 1}, Last: noon})
 	want := "session conflict in GET /poll over a login, logout or expiry: " +
 		"this request's change was dropped; this needs no cure"
@@ -105,7 +105,7 @@ func TestLogSuggestsNoCureForALogin(t *testing.T) {
 }
 
 func TestSummarizeCombinesNodes(t *testing.T) {
-	add, checkout := Route{"spring-boot", "POST", "/add"}, Route{"spring-boot", "POST", "/checkout"}
+	add, checkout := Route{Framework: "spring-boot", Method: "POST", Path: "/add"}, Route{Framework: "spring-boot", Method: "POST", Path: "/checkout"}
 	one, other := NewLog(), NewLog()
 	one.AddConflict("shop", overwritten("cart_7", checkout))
 	one.AddConflict("shop", overwritten("cart_8", checkout))

@@ -64,30 +64,3 @@ func TestRivalsAreBounded(t *testing.T) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }
-
-func TestCuresNameLockPathsThatTheFrameworkAccepts(t *testing.T) {
-	for _, c := range []struct {
-		attribute, framework, second, first string
-		want                                []string
-	}{
-		{"cart", "express", "/pay", "/cart/:id", []string{`lockPaths: ["/cart", "/pay"]`}},
-		{"cart", "tomcat", "/pay.do", "/cart/item-{id}", []string{`lockPaths="/cart,/pay.do"`}},
-		{"cart", "django", "/cart/<int:id>/add/", "/cart/", []string{`"LOCK_PATHS": ["/cart"]`}},
-		{"cart", "flask", "/", "/*/cart", nil},
-		{"cart", "webflux", "/pay", "/cart", nil},
-		{"", "express", "/poll", "/poll", nil},
-	} {
-		e := overwritten(c.attribute, Route{c.framework, "POST", c.second})
-		e.First = []Route{{c.framework, "POST", c.first}}
-		if got := Summarize([]Entry{e})[0].Cures(); !slices.Equal(got, c.want) {
-			t.Errorf("%+v: got %q", c, got)
-		}
-	}
-}
-
-func TestCuresWaitForTheFirstRoute(t *testing.T) {
-	e := overwritten("cart", Route{"express", "POST", "/checkout"})
-	if got := Summarize([]Entry{e})[0].Cures(); got != nil {
-		t.Errorf("got %q, want no setting", got)
-	}
-}

@@ -11,16 +11,17 @@ import (
 // It names no value for session.independent, because a conflict does not reveal whether that is safe: the attribute may
 // be a CSRF token.
 const Advice = `Actions such as POSTs take turns, so a few conflicts are normal: a slow request has overrun its turn,
-or a route that rarely changes its session has taken none. A GET never takes a turn.
-To end all conflicts over an attribute, lock their paths, or the few lines that use the attribute.
-Do not lock the path of an upload, a long poll or the logout.
+or a route has taken none. Do not lock the path of an upload, a long poll or the logout.
 
-Or, only for a timestamp or a hint, add the attribute to the setting session.independent.
+Only for a timestamp or a hint, add the attribute to the setting session.independent instead of locking.
 Its concurrent changes are then lost silently. Never do so for anything that decides access
 or prices, for a CSRF token, or for the security context.
 
-Conflicts over a login, logout or expiry need no cure: the session had been replaced or had
-ended by the time the request saved. For details, see docs/topics/concurrent-requests.md#find-the-races.`
+For details, see docs/topics/concurrent-requests.md#find-the-races.`
+
+// WaitAdvice accompanies every list of waits.
+const WaitAdvice = `Waits are normal: each has kept two requests of one visitor from losing a change.
+If a route such as a long poll delays others, add it to the nodes' setting session.no-wait.`
 
 // Race describes a cluster's recent conflicts over one attribute.
 type Race struct {

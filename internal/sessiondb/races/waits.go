@@ -11,20 +11,32 @@ import (
 )
 
 // The limits of a [WaitLog]. The route or tenant that has been idle the longest is forgotten first.
-const maxWaitingRoutes, maxWaitingTenants = 20, 500
+const maxWaitingRoutes, maxWaitingTenants = 100, 500
 
 // Waits are numbers of actions that have waited for their session's turn.
 type Waits struct {
 	Granted uint64 `json:"granted"`
 	GaveUp  uint64 `json:"gaveUp"` // they have gone on without the turn
+	// Seconds is the sum of all waits.
+	Seconds float64 `json:"seconds"`
 }
 
 // Total returns the number of all waits.
 func (w Waits) Total() uint64 { return w.Granted + w.GaveUp }
 
-// Waiting has the waits of one route.
+// Mean returns the time that one action has waited.
+func (w Waits) Mean() time.Duration {
+	return time.Duration(w.Seconds / float64(max(w.Total(), 1)) * float64(time.Second)).Round(time.Millisecond)
+}
+
+// Pair identifies the routes of a wait. They get their names later, because a framework names a route when its request
+// ends.
+type Pair struct{ Waiter, Holder uint64 }
+
+// Waiting has the waits of one route for another.
 type Waiting struct {
 	Route
+	Holder Route `json:"holder"`
 	Waits
 	Last time.Time `json:"last"`
 }
@@ -33,6 +45,7 @@ type Waiting struct {
 func (w *Waiting) merge(other Waiting) {
 	w.Granted += other.Granted
 	w.GaveUp += other.GaveUp
+	w.Seconds += other.Seconds
 	if other.Last.After(w.Last) {
 		w.Last = other.Last
 	}
@@ -41,14 +54,15 @@ func (w *Waiting) merge(other Waiting) {
 // WaitLog has the routes whose actions have recently waited on one node. It is safe for concurrent use.
 type WaitLog struct {
 	mu      sync.Mutex
-	tenants *simplelru.LRU // for each name, an LRU with a Waiting for each Route
+	tenants *simplelru.LRU // for each name, an LRU with a Waiting for each Pair
 }
 
 // NewWaitLog returns an empty log.
 func NewWaitLog() *WaitLog { return &WaitLog{tenants: newLRU(maxWaitingTenants, nil)} }
 
-// Add adds the waits of a masked route.
-func (l *WaitLog) Add(tenant string, w Waiting) {
+// Add adds the waits of a pair of routes.
+func (l *WaitLog) Add(tenant string, pair Pair, waits Waits, now time.Time) {
+	w := Waiting{Waits: waits, Last: now}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	known, _ := l.tenants.Get(tenant)
@@ -57,10 +71,10 @@ func (l *WaitLog) Add(tenant string, w Waiting) {
 		routes = newLRU(maxWaitingRoutes, nil)
 		l.tenants.Add(tenant, routes)
 	}
-	if earlier, ok := routes.Get(w.Route); ok && w.Last.Sub(earlier.(Waiting).Last) < Retention {
+	if earlier, ok := routes.Get(pair); ok && w.Last.Sub(earlier.(Waiting).Last) < Retention {
 		w.merge(earlier.(Waiting))
 	}
-	routes.Add(w.Route, w)
+	routes.Add(pair, w)
 }
 
 // Forget removes a tenant's routes.
@@ -71,7 +85,7 @@ func (l *WaitLog) Forget(tenant string) {
 }
 
 // Routes returns a tenant's routes as of now, for [SumWaits].
-func (l *WaitLog) Routes(tenant string, now time.Time) (all []Waiting) {
+func (l *WaitLog) Routes(tenant string, now time.Time, name func(route uint64) Route) (all []Waiting) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	known, ok := l.tenants.Peek(tenant)
@@ -79,9 +93,11 @@ func (l *WaitLog) Routes(tenant string, now time.Time) (all []Waiting) {
 		return nil
 	}
 	routes := known.(*simplelru.LRU)
-	for _, route := range routes.Keys() {
-		if w, _ := routes.Peek(route); now.Sub(w.(Waiting).Last) < Retention {
-			all = append(all, w.(Waiting))
+	for _, pair := range routes.Keys() {
+		value, _ := routes.Peek(pair)
+		if w := value.(Waiting); now.Sub(w.Last) < Retention {
+			w.Route, w.Holder = name(pair.(Pair).Waiter), name(pair.(Pair).Holder)
+			all = append(all, w)
 		}
 	}
 	return all
@@ -89,14 +105,16 @@ func (l *WaitLog) Routes(tenant string, now time.Time) (all []Waiting) {
 
 // SumWaits combines the routes of all nodes, those with the most waits first. The result is never nil.
 func SumWaits(all []Waiting) []Waiting {
-	sums := map[Route]Waiting{}
+	sums := map[[2]Route]Waiting{}
 	for _, w := range all {
-		w.merge(sums[w.Route])
-		sums[w.Route] = w
+		pair := [2]Route{w.Route, w.Holder}
+		w.merge(sums[pair])
+		sums[pair] = w
 	}
 	routes := slices.AppendSeq([]Waiting{}, maps.Values(sums))
 	slices.SortFunc(routes, func(a, b Waiting) int {
-		return cmp.Or(cmp.Compare(b.Total(), a.Total()), cmp.Compare(a.Path, b.Path), cmp.Compare(a.Method, b.Method))
+		return cmp.Or(cmp.Compare(b.Total(), a.Total()), cmp.Compare(a.Path, b.Path), cmp.Compare(a.Method, b.Method),
+			cmp.Compare(a.Holder.String(), b.Holder.String()))
 	})
 	return routes
 }

@@ -74,7 +74,7 @@ func (r Rules) ValidateDecoded(save DecodedSave) (keys []string, _ Result, err e
 	return slices.Collect(maps.Keys(v.edit.changes)), v.Result, r.Lose(&req, err)
 }
 
-// ChangesReally reports whether the values of such a library differ by more than stamps and independent attributes.
+// ChangesReally reports whether the values of such a library differ by more than the time and independent attributes.
 func (r Rules) ChangesReally(before, after map[string]any) bool {
 	standIns := standIns{}
 	old, next := standIns.attributes(before), standIns.attributes(after)

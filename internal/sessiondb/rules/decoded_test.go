@@ -35,7 +35,7 @@ func TestOutlineRevealsRemovals(t *testing.T) {
 	}
 }
 
-func TestChangesReallyIgnoresOnlyStamps(t *testing.T) {
+func TestChangesReallyIgnoresOnlyTheTime(t *testing.T) {
 	type item struct{ Name string }
 	type state struct {
 		Seen    time.Time
@@ -54,7 +54,7 @@ func TestChangesReallyIgnoresOnlyStamps(t *testing.T) {
 		want   bool
 	}{
 		"only the time":       {func(*state) {}, false},
-		"a token":             {func(s *state) { s.Token = "b2d8c34f1c9a7e41" }, false},
+		"a token":             {func(s *state) { s.Token = "b2d8c34f1c9a7e41" }, true},
 		"a distant time":      {func(s *state) { s.Seen = now.AddDate(5, 0, 0) }, true},
 		"an unexported field": {func(s *state) { s.Balance = big.NewInt(9) }, true},
 		"a number":            {func(s *state) { s.Rate = math.Inf(-1) }, true},

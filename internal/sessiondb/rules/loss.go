@@ -41,7 +41,7 @@ func (r Rules) Lose(req *Proposal, cause error) error {
 	switch {
 	case !req.Response.safe(), c.hasDelta():
 		return lost
-	case req.Response.redirects() && locked: // see validateSave
+	case req.Response.Redirects() && locked: // see validateSave
 		return lost
 	case req.Response.mayConfirmLogout() && !hasEnded(cause) && c.removesStored():
 		return lost

@@ -30,12 +30,9 @@ func (c *comparison) removesStored() bool {
 
 // anyRemovedButKept applies removedButKept to the named attributes of the snapshot.
 func (c *comparison) anyRemovedButKept(names map[string]bool, remover, keeper proto.Attributes) bool {
-	for name := range names {
-		if removedButKept(c.text(c.Attributes, name), c.text(remover, name), c.text(keeper, name), 0) {
-			return true
-		}
-	}
-	return false
+	return first(names, func(name string) bool {
+		return removedButKept(c.text(c.Attributes, name), c.text(remover, name), c.text(keeper, name), 0)
+	}) != nil
 }
 
 // text returns an attribute as JSON, or "" if it is absent. An opaque value is just present, and has no members.

@@ -18,7 +18,7 @@ type Request struct {
 	Snapshot *Snapshot
 	// Response decides whether changes that have lost a race are dropped or refused.
 	Response Response
-	// Action means that the request asks for turns, which protects its real changes; see action.go.
+	// Action means that the request has named itself as an action, which protects its real changes; see action.go.
 	Action bool
 
 	// IfMatch is the required session version. Zero matches any version.

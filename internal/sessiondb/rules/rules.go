@@ -191,7 +191,7 @@ func (r Common) stampChange(key proto.Key, record *proto.Session, isNew bool) pr
 		event.Cause, event.Previous = proto.Created, 0
 	}
 	r.stamp(record)
-	record.Changed = record.Version
+	record.Changed, record.PagesAfter = record.Version, 0
 	record.Route = r.Self.Node
 	event.Version = record.Version
 	return event

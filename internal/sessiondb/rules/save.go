@@ -95,7 +95,7 @@ func (r Rules) Save(read Fetched, req *Proposal) (Plan, error) {
 		key := base.Value.Key
 		notifications := r.stampSave(key, next[i], changed)
 		r.noteLockedChange(req, next[i], base.Value.Attributes)
-		v.Real = r.noteActionChange(req, v.edit, next[i], base.Value.Attributes)
+		v.Real = r.noteAuthor(req, v.edit, next[i], base.Value.Session)
 		if next[i] == current && req.Lock.Release {
 			r.PassLease(current, read.NextHolder)
 			notifications = append(notifications, LeaseNotification(key, base.Value.Lease, current))

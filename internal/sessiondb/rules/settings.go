@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"time"
+
+	"klatch/internal/sessiondb/races"
 )
 
 // Never disables a timeout. A session without timeouts lives until it is deleted.
@@ -27,6 +29,7 @@ type Settings struct {
 	// Independent has the attributes that never conflict, as names or as prefixes that end in "*". The word
 	// "default" stands for defaultIndependent, and so does a nil list.
 	Independent []string
+	NoWait      races.Patterns // the routes that take no turns
 }
 
 // Conflict is the policy for a save that is in conflict with another request; see validate.go.

@@ -13,8 +13,9 @@ import (
 // request's assignments and deletions to the stored session, whatever the request has read.
 //
 // The zero value is Spring Session on Redis, and each stored state must be exactly the one that Redis would have.
-// klatch differs in three ways: it may leave out an unchanged object, it protects an action's change, and one under
-// the lock, from a request that has read the older value, and it validates the saves that overlap a rotation.
+// klatch differs in four ways. It may leave out an unchanged object. It protects an action's change, and one under the
+// lock, from a request that has read the older value. It validates an action's first save against other actions, and
+// the saves that overlap a rotation.
 type ByAttribute struct {
 	// SkipsUnchanged means that putting back an object that the request has read, and left unchanged, is no write.
 	SkipsUnchanged bool
@@ -45,6 +46,7 @@ type recorder struct {
 	overlapsLock   bool // it has done so under the lock
 	overlapsAction bool // an action has changed the session at or after that point, and is protected
 	rotated        bool
+	saved          bool // one of its saves has had writes
 	refused        bool // an explicit save has failed
 }
 
@@ -145,6 +147,7 @@ func (r *run) checkMerge(request int, states []State) error {
 	}
 
 	kept, protected := r.protect(request, writes)
+	session.saved = session.saved || len(writes) > 0
 	if protected {
 		r.result.Protected++
 	} else if !maps.Equal(r.latest.with(writes), onRedis) {
@@ -173,6 +176,19 @@ func (r *run) protect(request int, writes State) (kept State, protected bool) {
 	redirects := r.Requests[request].Status != http.StatusOK
 	refused := session.refused // an explicit save that does not know the response counts as an action
 	kept = maps.Clone(writes)
+	differs := func(name string) bool { // two actions that replace an object alike may both have added to it
+		counts := isAction && session.read[name] && session.snapshot[name] != "" && isObject(writes[name])
+		return writes[name] != r.latest[name] || counts
+	}
+	hasChange, isOutdated := false, false
+	for _, name := range names {
+		value, written := writes[name]
+		hasChange = hasChange || (written && value != session.snapshot[name] && differs(name))
+		isOutdated = isOutdated || (session.read[name] && r.latest[name] != session.snapshot[name])
+	}
+	if isAction && session.overlapsAction && !session.saved && hasChange && isOutdated {
+		return nil, true
+	}
 	for name, value := range writes {
 		if !session.read[name] || r.latest[name] == session.snapshot[name] {
 			continue
@@ -180,7 +196,7 @@ func (r *run) protect(request int, writes State) (kept State, protected bool) {
 		if session.overlapsLock {
 			delete(kept, name)
 			refused = refused || isAction || redirects
-		} else if session.overlapsAction && value != r.latest[name] {
+		} else if session.overlapsAction && differs(name) {
 			delete(kept, name)
 			refused = refused || (isAction && value != session.snapshot[name])
 		}

@@ -14,6 +14,8 @@ type History struct {
 	Turns []int
 
 	Actions Actions // says what a run demands for them
+	// MergesObjects allows a save that only writes Java's objects to merge, whatever its request has read.
+	MergesObjects bool
 }
 
 // There are few names and constants, so that requests often meet, and often write the value that is already there.

@@ -60,7 +60,7 @@ func (h History) Run(store Store) (Result, error) {
 func (h History) newRun(store Store) *run {
 	return &run{
 		History: h, store: store, running: map[int]*handler{}, recorders: map[int]*recorder{},
-		stored: []State{h.Initial}, serial: h.Initial, latest: h.Initial, ledger: newLedger(),
+		stored: []State{h.Initial}, roots: []State{h.Initial}, serial: h.Initial, latest: h.Initial, ledger: newLedger(),
 	}
 }
 
@@ -93,6 +93,7 @@ type run struct {
 	recorders   map[int]*recorder // of the requests that have begun; only with byAttribute
 
 	stored   []State // all states so far
+	roots    []State // the initial state, and those that only History.MergesObjects allows
 	unmerged []State // what each request makes of the states that it may have loaded
 	serial   State   // the only correct state; nil once requests have overlapped
 	latest   State   // under the browser's current ID
@@ -198,6 +199,10 @@ func (r *run) checkLockedChange() error {
 	if r.locked == nil || r.rotated || r.byAttribute != nil || r.reaches(r.locked, r.latest, later) {
 		return nil
 	}
+	if contains(r.roots[1:], r.latest) {
+		r.locked = r.latest // the merge has replaced nothing
+		return nil
+	}
 	return fmt.Errorf("%w: %v does not follow from %v", ErrUndone, r.latest, r.locked)
 }
 
@@ -213,8 +218,10 @@ func (r *run) check(request int, states []State) error {
 		if contains(r.stored, state) {
 			continue
 		}
-		if !r.reaches(r.Initial, state, r.begun) {
-			if r.byAttribute == nil {
+		if !slices.ContainsFunc(r.roots, func(root State) bool { return r.reaches(root, state, r.begun) }) {
+			if r.mergesObjects(request, state) {
+				r.roots = append(r.roots, state)
+			} else if r.byAttribute == nil {
 				return fmt.Errorf("%w: %v", ErrUnreachable, state)
 			}
 			r.result.Skewed++
@@ -232,6 +239,17 @@ func (r *run) check(request int, states []State) error {
 	}
 	return r.checkLockedChange()
 }
+
+// mergesObjects reports whether a state adds a request's objects to the latest, and replaces no other request's.
+func (r *run) mergesObjects(request int, state State) bool {
+	s := r.ledger.sessions[request]
+	return r.MergesObjects && !slices.ContainsFunc(differences(r.latest, state), func(name string) bool {
+		return !isObject(state[name]) || state[name] != s.own[name] || r.latest[name] != s.base[name]
+	})
+}
+
+// isObject reports whether Java serializes a value. An enum stands for null.
+func isObject(value string) bool { return strings.HasPrefix(value, "{") || value == "null" }
 
 func (r *run) logf(format string, args ...any) {
 	r.trace = append(r.trace, fmt.Sprintf(format, args...))

@@ -91,7 +91,7 @@ def renew(request: Request, flush: str = ""):
 
 @app.api_route("/remote", methods=["GET", "POST"])
 @app.api_route("/locked/remote", methods=["GET", "POST"])
-@app.post("/remote/{route:path}")
+@app.api_route("/remote/{route:path}", methods=["GET", "POST"])
 def remote(request: Request, id: str, status: int):
     def save():
         with lock(request):

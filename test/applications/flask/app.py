@@ -109,7 +109,7 @@ def user_name():
 
 @app.route("/remote", methods=["GET", "POST"])
 @app.route("/locked/remote", methods=["GET", "POST"])
-@app.post("/remote/<path:route>")
+@app.route("/remote/<path:route>", methods=["GET", "POST"])
 def remote(route=None):
     own_session = session._get_current_object()  # the proxy works only on the request's thread
 

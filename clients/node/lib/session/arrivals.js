@@ -13,9 +13,9 @@ const arrivals = Symbol("arrivals");
 /**
  * Finds the request for which plain `session({ store })` loads a session.
  *
- * An action must ask for its turn with that load, but express-session passes `store.get` only the session's ID. Just
- * before, it assigns `req.sessionStore`. So each request that may be an action gets a setter for that property, as soon
- * as Node.js announces the request.
+ * A request must ask for its turn with that load, but express-session passes `store.get` only the session's ID. Just
+ * before, it assigns `req.sessionStore`. So each request gets a setter for that property, as soon as Node.js announces
+ * the request.
  *
  * A request that has not come through node:http, as in AWS Lambda, is not found. It takes no turn, so it gets 409 if it
  * loses a race.
@@ -41,7 +41,7 @@ class Arrivals {
   }
 
   /**
-   * Returns the request that is about to load the session `id`, if it may be an action. Socket.IO's POST requests are
+   * Returns the request that is about to load the session `id`, if it may take a turn. Socket.IO's requests take
    * none, because they only carry the messages of a socket.
    *
    * @param {string} id
@@ -70,7 +70,7 @@ const SESSION_STORE = {
 
 /** @param {any} message */
 function onRequestStart({ request }) {
-  if (request.method !== "GET") Object.defineProperty(request, "sessionStore", SESSION_STORE);
+  if (!request.headers.upgrade) Object.defineProperty(request, "sessionStore", SESSION_STORE);
 }
 
 module.exports = { Arrivals, arrivals };

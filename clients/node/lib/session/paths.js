@@ -94,4 +94,4 @@ function pathOf(req) {
   return (req.baseUrl ?? "") + (req.path ?? req.url.split(/[?#]/)[0].replace(/^[^/]+:\/\/[^/]*/, ""));
 }
 
-module.exports = { describeRequest, lockMatcher, pathOf };
+module.exports = { describeRequest, lockMatcher, pathOf, routeOf };

@@ -451,7 +451,7 @@ class KlatchStore extends expressSession.Store {
     return data;
   }
 
-  /** Reads the session of a request under plain `session({ store })`, and takes its turn if it is an action. */
+  /** Reads the session of a request under plain `session({ store })`, and takes its turn if it needs one. */
   async #loadInTurn(req, id) {
     const visit = this.#newPlainVisit(req);
     this.#earlyVisits.set(req, visit);

@@ -43,7 +43,7 @@ class Visit {
   // has moved on to another ID with `regenerate`. An ID is "changed" if a login has moved `req.session` itself to a
   // new one; see IdChange.
   #ids = new Map();
-  action; // the request's Action, if it is a POST or the like, and has a session cookie
+  action; // the request's Action, if it may take a turn, and has a session cookie
   changedId; // the ID that the last IdChange has given the session, if any
 
   // Four independent states of the request. states.js explains their values and transitions.

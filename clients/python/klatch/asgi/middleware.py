@@ -150,7 +150,7 @@ class SessionMiddleware:
         try:
             if not is_exempt:
                 with handover.reader_for(scope, client.checker):
-                    await _open(session, method, path)
+                    await _open(session, method, path, scope.get("query_string", b""))
                 scope["session"] = session.data
             if session.is_websocket and session.session_key:
                 await WatchedSocket(lambda: session.remote, receive, send_after_saving).serve(self.app, scope)
@@ -196,12 +196,12 @@ class SessionMiddleware:
             headers.append("Set-Cookie", f"{name}={value or 'null'}; {self._flags}{lifetime}")
 
 
-async def _open(session: RequestSession, method: str, path: str) -> None:
+async def _open(session: RequestSession, method: str, path: str, query: bytes) -> None:
     if session.session_key:
-        session.begin_action(method, path, None)
+        session.begin_action(method, path, query, None)
         if not session.is_websocket and session.config.is_locked(method, path):
             await session.run(functools.partial(session.open, locked=True))
-        elif session.remote.locks.action:
+        elif (action := session.remote.locks.action) and not action.is_link:
             await session.run(session.open)  # if a cancellation stopped this load, nobody would return its turn
         else:
             await run_cancelable(session.open)
@@ -215,8 +215,10 @@ async def _save(session: RequestSession, scope: Scope, status: int) -> None:
     """
     if scope.get("session") is not session.data:
         raise RuntimeError(_REPLACED)
-    if step := session.last_step(status):
+    step = session.last_step(status)
+    if step or ((action := session.remote.locks.action) and action.has_turn):
         session.route = _pattern_of(session.route, scope)
+    if step:
         await session.run(step)
     await session.aunlock()
 

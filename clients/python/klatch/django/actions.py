@@ -7,7 +7,7 @@ from typing import Any
 from django.core.signals import request_finished, request_started, setting_changed
 from django.http import HttpRequest, parse_cookie
 
-from ..session.action import ACTION_METHODS, Action
+from ..session.action import TURN_METHODS, Action
 
 # The action of a request that does not pass through klatch's middleware.
 bare_action: ContextVar[Action | None] = ContextVar("klatch_action", default=None)
@@ -15,21 +15,24 @@ bare_action: ContextVar[Action | None] = ContextVar("klatch_action", default=Non
 
 def action_of(request: HttpRequest) -> Action | None:
     """Return a new Action for a request, or None if it takes no turn."""
-    if request.method not in ACTION_METHODS or not request.COOKIES:
+    if request.method not in TURN_METHODS or not request.COOKIES:
         return None
-    return Action(request.method, request.path, request.COOKIES.values(), getattr(request, "environ", None))
+    query = request.META.get("QUERY_STRING", "")
+    return Action(request.method, request.path, query, request.COOKIES.values(), getattr(request, "environ", None))
 
 
 def _begin(environ: dict[str, Any] | None = None, scope: dict[str, Any] | None = None, **kwargs: Any) -> None:
     if not _needs_signals():
         request_started.disconnect(_begin)
         request_finished.disconnect(_end)
-    elif environ and (method := environ.get("REQUEST_METHOD", "").upper()) in ACTION_METHODS:
+    elif environ and (method := environ.get("REQUEST_METHOD", "").upper()) in TURN_METHODS:
         cookies = environ.get("HTTP_COOKIE", "")
-        bare_action.set(Action(method, environ.get("PATH_INFO", ""), parse_cookie(cookies).values(), environ))
-    elif scope and (method := scope.get("method", "").upper()) in ACTION_METHODS:
+        path, query = environ.get("PATH_INFO", ""), environ.get("QUERY_STRING", "")
+        bare_action.set(Action(method, path, query, parse_cookie(cookies).values(), environ))
+    elif scope and (method := scope.get("method", "").upper()) in TURN_METHODS:
         cookies = "; ".join(value.decode("latin-1") for name, value in scope.get("headers", ()) if name == b"cookie")
-        bare_action.set(Action(method, scope["path"], parse_cookie(cookies).values(), None))
+        query = scope.get("query_string", b"").decode("latin-1")
+        bare_action.set(Action(method, scope["path"], query, parse_cookie(cookies).values(), None))
     else:
         bare_action.set(None)  # Django sends no request_finished if an exception escapes its handler
 

@@ -127,6 +127,8 @@ class SessionMiddleware(middleware.SessionMiddleware):
         session.in_request = True
         session.origin = origin_of(request)
         session.remote.locks = locks_of(request)
+        if action := session.remote.locks.action:
+            action.take_route_from(session._origin)
         # Remember the original session's RemoteSession, whose Klatch-Proof shows the nodes what this request has read.
         # If the application replaces request.session and then logs in, the login must still send that proof, so that it
         # cannot undo another request's logout. See SessionStore._choose_proof.

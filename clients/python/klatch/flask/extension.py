@@ -172,7 +172,7 @@ def _start_request(app: Flask, **_: Any) -> None:
     # A WebSocket takes no lock. So recognize one by its route, and not by the Upgrade header, which any visitor could
     # send to avoid the lock.
     state.is_websocket = bool(request.url_rule and request.url_rule.websocket)
-    state.begin_action(request.method, request.path, request.environ)
+    state.begin_action(request.method, request.path, request.query_string, request.environ)
     if not state.is_websocket and state.config.is_locked(request.method, request.path):
         state.open(locked=True)
 

@@ -140,7 +140,7 @@ class RemoteSession:
         If the session has ended, or its key has been rotated, there is nothing to lock. In that case, raise KlatchError
         if the request has already read the session. If it has not, let it go on without a session.
         """
-        self.locks.forgo_turn()
+        self._take_turn()
         if self.locks.join(self.secret, holder):
             return
         try:
@@ -311,6 +311,16 @@ class RemoteSession:
         response = self._call(route, more=action.ask(self.get_client(), self.application))
         action.keep_ticket(response)
         return response
+
+    def _take_turn(self) -> None:
+        """Take the turn before the lock, so that an unlocked action waits for this one instead of losing to it."""
+        action = self._action()
+        if action and action.may_ask and self.state is None:
+            with contextlib.suppress(SessionGone):  # the lock finds that too
+                if (response := self._load()).turn == BUSY:
+                    headers = self._headers() | {"Klatch-Proof": response.proof}
+                    action.wait(self.get_client(), "GET /v1/session" + self._query, headers)
+        self.locks.forgo_turn()
 
     def _wait_for_turn(self) -> None:
         """Repeat the load when the turn is free. After any failure, self.state stays that of the first load."""

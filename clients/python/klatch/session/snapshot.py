@@ -48,14 +48,11 @@ class Snapshot:
         fields = json.loads(self._body)
         return fields.get("session", fields)["attributes"]
 
-    def save(
-        self, send: Callable[[Fields], Fields], change: Fields, common: Fields, describe: Callable[[], Fields]
-    ) -> None:
+    def save(self, send: Callable[[Fields], Fields], change: Fields, common: Fields) -> None:
         """Save a change, and include it in the snapshot unless the node drops it.
 
-        The first call names only the snapshot's version. If another request has saved meanwhile, the node responds with
-        "snapshot-outdated". A second call then sends the whole snapshot, and the result of describe(), which says what
-        this request has read.
+        The first call leaves out the snapshot's attributes. If another request has saved meanwhile, the node responds
+        with "snapshot-outdated", and a second call sends them.
 
         common has the fields of the API's snapshot that both calls send. send makes one call with the given body, and
         returns the body of the response.
@@ -65,7 +62,7 @@ class Snapshot:
         except KlatchError as error:
             if error.code != "snapshot-outdated":
                 raise
-            result = send(change | {"snapshot": self.in_full() | common | describe()})
+            result = send(change | {"snapshot": self.in_full() | common})
         self._versions = result["snapshot"]
         self.dropped = result["outcome"] == "dropped"
         if not self.dropped:

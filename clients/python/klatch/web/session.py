@@ -11,7 +11,7 @@ from typing import Any
 from wsgiref.types import WSGIEnvironment
 
 from ..client.errors import KlatchError
-from ..session.action import ACTION_METHODS, Action
+from ..session.action import TURN_METHODS, Action
 from ..session.base import MAX_ROUTE_LENGTH, BaseSession, LockedBlock
 from ..session.locks import REQUEST
 from ..session.observed import Accesses, ObservedDict, unobserved, used_objects
@@ -96,10 +96,11 @@ class WebSession(BaseSession):
     def user_name(self) -> str:
         return self.config.user_of(unobserved(self.data))
 
-    def begin_action(self, method: str, path: str, environ: WSGIEnvironment | None) -> None:
-        """Let the first load take the session's turn, if the request is an action. unlock() returns the turn."""
-        if method in ACTION_METHODS and self.session_key:
-            self.remote.locks.action = Action(method, path, [self.session_key], environ)
+    def begin_action(self, method: str, path: str, query: bytes, environ: WSGIEnvironment | None) -> None:
+        """Let the first load take the session's turn, if the request needs it. unlock() returns the turn."""
+        if method in TURN_METHODS and self.session_key and not self.is_websocket:
+            self.remote.locks.action = Action(method, path, query.decode("latin-1"), [self.session_key], environ)
+            self.remote.locks.action.take_route_from(self._origin)
 
     def open(self, locked: bool = False) -> None:
         """Load the latest data. With locked, first take the lock for the rest of the request."""

@@ -93,7 +93,7 @@ func (v *versions) renew(key proto.Key, value []byte) []byte {
 	switch r := decoded.(type) {
 	case *proto.Session:
 		r.Stamp(v.next(key, r.Version), v.writer)
-		r.Changed, r.Lease = r.Version, nil
+		r.Changed, r.PagesAfter, r.Lease = r.Version, 0, nil
 		return r.Encode()
 	case *proto.Document:
 		r.Stamp(v.next(key, r.Version), v.writer)

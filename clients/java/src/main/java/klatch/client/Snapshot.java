@@ -58,12 +58,17 @@ public final class Snapshot {
      * @param bookkeeping the client's own attributes, whose loss fails no request
      */
     public static Snapshot empty(Collection<String> bookkeeping) {
-        return new Snapshot(0, 0, bookkeeping).withContent(Map.of(), new Reads());
+        return new Snapshot(0, 0, bookkeeping).withContent(Map.of());
     }
 
-    /** Adds the attributes, exactly as they were stored, and which of them the request has read. */
-    public Snapshot withContent(Map<String, Object> stored, Reads reads) {
+    /** Adds the attributes, exactly as they were stored. */
+    public Snapshot withContent(Map<String, Object> stored) {
         values = new HashMap<>(stored);
+        return this;
+    }
+
+    /** Adds which attributes the request has read. */
+    public Snapshot withReads(Reads reads) {
         if (reads.names().size() > MAX_READS) {
             fields.put("listed", "values");
             return this;
@@ -83,7 +88,7 @@ public final class Snapshot {
      * <p>The method adds a made-up attribute to the snapshot, and marks it as read. The stored session lacks that
      * attribute, so the node concludes that another request has removed it, and handles that like any other conflict.
      *
-     * <p>Call it after {@link #withContent}, and not for a login, a rotation or a logout.
+     * <p>Call it after {@link #withContent} and {@link #withReads}, and not for a login, a rotation or a logout.
      */
     public Snapshot yielding() {
         // Send 0, which means "version unknown". With the current version, the node would accept the save without
@@ -94,10 +99,7 @@ public final class Snapshot {
         return this;
     }
 
-    /**
-     * Asks the node to merge each attribute separately, whatever the request has read, as Spring Session expects. It
-     * applies only to a snapshot {@link #withContent}.
-     */
+    /** Asks the node to merge each attribute separately, as Spring Session expects. */
     public Snapshot byAttribute() {
         fields.put("byAttribute", true);
         return this;

@@ -2,6 +2,7 @@ package klatch.session;
 
 import java.util.function.Predicate;
 import java.util.stream.Stream;
+import klatch.client.CacheHook;
 import klatch.client.Call;
 import klatch.client.KlatchException;
 import klatch.client.Reply;
@@ -61,7 +62,7 @@ public final class RemoteSession {
 
     /**
      * Reads the session, and reports whether it exists. It does not exist under an ID that a login has replaced. An
-     * action first waits for its turn, unless it takes the lock.
+     * action first waits for its turn, also before the lock, so that an unlocked action does not lose to it.
      *
      * @param after the oldest version that the node may return, such as that of the browser's last write, or 0
      * @param cached the version that the adapter already has, or 0
@@ -71,6 +72,9 @@ public final class RemoteSession {
     public boolean load(Key key, long after, long cached, Runnable onOverdue, Predicate<Revision> show) {
         // A stream that loads its session after its headers would keep the turn until it ends.
         boolean takesTurn = request.turn.begin(engine, key) && !request.isCommitted();
+        if (takesTurn && onOverdue != null) {
+            read(key, after, cached, true);
+        }
         Reply reply = onOverdue == null ? read(key, after, cached, takesTurn) : requestLock(key, after);
         if (isMissing(reply)) {
             return false;
@@ -89,12 +93,17 @@ public final class RemoteSession {
     private Reply read(Key key, long after, long cached, boolean takesTurn) {
         Call call = request.isRequest() ? callTo(key, "GET", "") : inspection(key, "");
         call.header("If-None-Match", cached == 0 ? null : "\"" + cached + "\"").after(after);
-        return takesTurn ? readInTurn(call) : request.sendWithCheck(call, false, this::send);
+        return takesTurn
+                ? readInTurn(call, request.turn.isActionOn(key))
+                : request.sendWithCheck(call, false, this::send);
     }
 
-    private Reply readInTurn(Call call) {
+    private Reply readInTurn(Call call, boolean isAction) {
         Turn turn = request.turn;
-        Reply first = request.sendWithCheck(turn.name(call), true, this::send);
+        Reply first = request.sendWithCheck(turn.name(call), isAction, this::send);
+        if (!isAction && first.turn() != null && request.attribute(CacheHook.ATTRIBUTE) instanceof Runnable granted) {
+            granted.run(); // few GETs get a turn
+        }
         turn.update(first);
         if (isMissing(first)) {
             turn.giveBack();
@@ -237,17 +246,16 @@ public final class RemoteSession {
     private Reply sendChanges(Changes changes, Write write, boolean withContent) {
         Turn author = Stream.concat(Stream.of(request), write.carried.stream())
                 .map(candidate -> candidate.turn)
-                .filter(turn -> turn.isFor(write.storedKey))
+                .filter(turn -> turn.isActionOn(write.storedKey))
                 .findFirst()
                 .orElse(null);
-        // A page's stamps matter only in a race.
-        if (write.storedKey != null && write.snapshot != null && (author != null || withContent)) {
-            var stamps = new Stamps(withContent);
+        if (write.storedKey != null && write.snapshot != null) {
+            var stamps = new Stamps();
             changes.findStamps(stamps);
             write.snapshot.withStamps(stamps.names);
         }
         Call call = callFor(write);
-        if (author == null || request.turn.isFor(write.storedKey)) {
+        if (author == null || author == request.turn) {
             return sendWrite(call, write.storedKey);
         }
         // Another request's ticket stays with that request, which may have more to change.
@@ -335,7 +343,7 @@ public final class RemoteSession {
      */
     public Reply dryRun(Write write) {
         write.snapshot.dryRun();
-        Reply reply = send(write);
+        Reply reply = sendWrite(callFor(write), write.storedKey);
         if (reply.warning() != null) {
             engine.conflicts.add(reply.warning());
         }

@@ -12,40 +12,28 @@ import java.util.ConcurrentModificationException;
 import java.util.Date;
 import java.util.HashMap;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
-import java.util.Set;
 import java.util.function.Supplier;
-import java.util.regex.Pattern;
 import klatch.common.Names;
 
 /**
- * Finds the stamps among one save's changes. A stamp is a value that is simply replaced, such as the time of the last
- * request. Six requests may each refresh one at once, and the application does not mind whose value stays. This is a
- * guess. If it is wrong, the last save wins, as on a stock store.
- *
- * <p>Strings and numbers are stored as JSON, so the node sees by itself that one token or Long time replaces another.
+ * Finds the stamps among one save's serialized objects, into which the node cannot look. A stamp is the current time,
+ * or Spring Security's refreshed OAuth tokens. Six requests may each replace one at once, and the last save wins.
  */
 public final class Stamps {
     /** The most stamps that a save may name. */
     private static final int MAX_NAMES = 32;
-    /** How far from the present a time may be. The node has the same limit. */
-    private static final Duration MAX_AGE = Duration.ofDays(366);
-
-    private static final Pattern CSRF_NAME = Pattern.compile("[cx]srf", Pattern.CASE_INSENSITIVE);
+    /** How far from the present the current time may be. The node has the same limits. */
+    private static final Duration MAX_AGE = Duration.ofMinutes(5);
+    /** The same for a sliding expiry. */
+    private static final Duration MAX_EXPIRY = Duration.ofDays(1);
     /** Spring Security is optional, and klatch's jar may be in Tomcat's lib, which cannot load its classes. */
     private static final String OAUTH_CLIENT = "org.springframework.security.oauth2.client.OAuth2AuthorizedClient";
 
     final List<String> names = new ArrayList<>();
 
-    /**
-     * Whether another request has saved first. A new time or OAuth client is normally a real change, as "paidAt" is.
-     * But six queries may each set the session's first "lastSeen", and five of them then replace one.
-     */
-    private final boolean raced;
-
-    Stamps(boolean raced) {
-        this.raced = raced;
-    }
+    Stamps() {}
 
     /**
      * Examines a changed attribute.
@@ -59,34 +47,22 @@ public final class Stamps {
     }
 
     private boolean isStamp(String name, Object value, Supplier<Object> previous) {
-        if (value instanceof String) {
-            return previous == null && CSRF_NAME.matcher(name).find();
-        }
-        if (value.getClass().getName().endsWith("CsrfToken")) {
-            return true;
-        }
-        if (previous == null && !raced) {
-            return false;
-        }
         if (value instanceof HashMap) {
             return isRefreshed((Map<?, ?>) value, previous);
         }
         Instant time = timeOf(value);
-        return time != null && Duration.between(time, Instant.now()).abs().compareTo(MAX_AGE) <= 0;
+        Duration limit = name.toLowerCase(Locale.ROOT).contains("expir") ? MAX_EXPIRY : MAX_AGE;
+        return time != null && Duration.between(time, Instant.now()).abs().compareTo(limit) <= 0;
     }
 
-    /** Reports whether a map is Spring Security's of authorized clients, in which only tokens have changed. */
+    /** Reports whether a map is Spring Security's of authorized clients, from which none has been removed. */
     private boolean isRefreshed(Map<?, ?> clients, Supplier<Object> previous) {
         try {
             if (clients.isEmpty() || !clients.values().stream().allMatch(Stamps::isOAuthClient)) {
                 return false;
             }
             Object old = previous == null ? Map.of() : previous.get();
-            if (!(old instanceof Map)) {
-                return false;
-            }
-            Set<?> oldKeys = ((Map<?, ?>) old).keySet();
-            return clients.keySet().containsAll(oldKeys) && (raced || clients.size() == oldKeys.size());
+            return old instanceof Map<?, ?> known && clients.keySet().containsAll(known.keySet());
         } catch (ConcurrentModificationException e) {
             return false; // another thread is adding or removing an entry
         }

@@ -26,6 +26,16 @@ public class WebRequest {
         return "";
     }
 
+    /** Returns the request's query, or null. */
+    public String query() {
+        return null;
+    }
+
+    /** Returns the framework's pattern for the request, such as "/cart/{id}", or else its path. */
+    public String route() {
+        return path();
+    }
+
     /** Returns an attribute of the request, or null. */
     protected Object attribute(String name) {
         return null;

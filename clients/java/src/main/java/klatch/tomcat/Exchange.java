@@ -322,9 +322,18 @@ final class Exchange extends WebRequest implements AsyncListener {
     }
 
     @Override
+    public String query() {
+        return closed || isRecycled() ? null : request.getQueryString();
+    }
+
+    @Override
+    public String route() {
+        return closed || isRecycled() ? path : Requests.routeOf(request, path);
+    }
+
+    @Override
     public Snapshot describe(Snapshot snapshot) {
-        String route = closed || isRecycled() ? path : Requests.routeOf(request, path);
-        return snapshot.withRequest(manager.framework, method(), route);
+        return snapshot.withRequest(manager.framework, method(), route());
     }
 
     @Override

@@ -137,11 +137,14 @@ final class Save implements Changes {
         if (view.lockState() == LockState.TAKEN) {
             snapshot.waited();
         }
+        snapshot.withReads(state.toWire(view.readsToValidate()));
+        if (view.exchange != null) {
+            snapshot.withStatus(view.stage() == Stage.ENTERING_BLOCK ? 200 : view.exchange.status());
+        }
         if (!withContent) {
             return snapshot;
         }
-        snapshot.withContent(view.history.content(state, change), state.toWire(view.readsToValidate()))
-                .withStatus(view.stage() == Stage.ENTERING_BLOCK ? 200 : view.exchange.status());
+        snapshot.withContent(view.history.content(state, change));
         return yields && mayLose() ? snapshot.yielding() : snapshot;
     }
 

@@ -134,7 +134,8 @@ class SpringRacesTest extends ClusterFixture {
             shop.get(tab, "/csrf");
             assertEquals(200, tab.send("GET", url, NOTHING).status());
         }
-        String list = Browser.script().send("GET", admin + "/v1/conflicts", NOTHING).body();
+        String list =
+                Browser.script().send("GET", admin + "/v1/conflicts", NOTHING).body();
         for (String route : List.of("/race/{item}", "/api/race/{item}", "/forward")) {
             assertEquals(1, logged("GET " + route + " over"), LOG::toString);
             assertTrue(list.contains("\"path\":\"" + route + "\""), list);

@@ -267,9 +267,18 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
     }
 
     @Override
+    public String query() {
+        return exchange.getRequest().getURI().getRawQuery();
+    }
+
+    @Override
+    public String route() {
+        return Objects.toString(exchange.getAttribute(HandlerMapping.BEST_MATCHING_PATTERN_ATTRIBUTE), path());
+    }
+
+    @Override
     public Snapshot describe(Snapshot snapshot) {
-        Object pattern = exchange.getAttribute(HandlerMapping.BEST_MATCHING_PATTERN_ATTRIBUTE);
-        return snapshot.withRequest("webflux", method(), Objects.toString(pattern, path()));
+        return snapshot.withRequest("webflux", method(), route());
     }
 
     @Override

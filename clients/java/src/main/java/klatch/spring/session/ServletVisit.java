@@ -312,8 +312,18 @@ final class ServletVisit extends Visit
     }
 
     @Override
+    public String query() {
+        return closed ? null : request.getQueryString();
+    }
+
+    @Override
+    public String route() {
+        return closed ? path : Requests.routeOf(request, path);
+    }
+
+    @Override
     public Snapshot describe(Snapshot snapshot) {
-        return snapshot.withRequest("spring-boot", method, closed ? path : Requests.routeOf(request, path));
+        return snapshot.withRequest("spring-boot", method(), route());
     }
 
     @Override

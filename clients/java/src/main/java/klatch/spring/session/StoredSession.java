@@ -295,7 +295,7 @@ final class StoredSession {
             if (key == null) {
                 write.snapshot = Snapshot.empty(sessions.bookkeeping).withStatus(status);
             } else {
-                write.snapshot = withContent ? snapshotWithContent(status) : newSnapshot();
+                write.snapshot = withContent ? snapshotOf(status).withContent(wire) : snapshotOf(status);
             }
             return write;
         }
@@ -383,18 +383,9 @@ final class StoredSession {
         return new Snapshot(version, saved, sessions.bookkeeping);
     }
 
-    /**
-     * Returns the full form of the snapshot, with its attributes and the names that the request has read. A save first
-     * sends only the snapshot's version, and the node asks for the full form if another request has saved meanwhile.
-     *
-     * <p>The node normally merges Spring Session's saves without looking at their reads. It needs the reads only under
-     * session.conflict=strict, for a login or rotation, and after another request's locked save, login or rotation.
-     */
-    private Snapshot snapshotWithContent(int status) {
-        return newSnapshot()
-                .withContent(wire, session.attributes.reads())
-                .byAttribute()
-                .withStatus(status);
+    /** Returns a save's snapshot, without the attributes. The node asks for those if another request has saved. */
+    private Snapshot snapshotOf(int status) {
+        return newSnapshot().withReads(session.attributes.reads()).byAttribute().withStatus(status);
     }
 
     private String userAfter(Map<String, Object> writes) {
@@ -478,7 +469,7 @@ final class StoredSession {
     private void reloadKeeping(Map<String, Object> writes, Revision latest) {
         Write write = newWrite(key, user);
         write.written = Revision.toWire(writes);
-        write.snapshot = snapshotWithContent(200);
+        write.snapshot = snapshotOf(200).withContent(wire);
         Reply reply = remote.dryRun(write);
         var kept = new HashSet<>(writes.keySet());
         kept.removeIf(name -> !reply.keeps(Names.accepted(name)));
