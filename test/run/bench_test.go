@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/membership/identity"
 	"klatch/internal/testkit/testcluster"
 )
 
@@ -99,7 +100,7 @@ func BenchmarkRunRecovery(b *testing.B) {
 			s := newSite(b)
 			s.usePostgres()
 			h := s.add(1)[0]
-			time.Sleep(10 * time.Second) // a node treats a younger store with suspicion
+			time.Sleep(identity.NewStoreAge) // a node treats a younger store with suspicion
 			var samples []float64
 			for b.Loop() {
 				h.container.Kill()

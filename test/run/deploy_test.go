@@ -7,7 +7,9 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+	"time"
 
+	"klatch/internal/membership/identity"
 	"klatch/internal/secret"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/pgtest"
@@ -74,6 +76,7 @@ func TestCopyOfTheDatabaseHasNoCredentialAndStaysApart(t *testing.T) {
 	production := s.add(2)
 	l := startLoad(s)
 	l.stage("production", func() { production[0].awaitMembers(2) })
+	time.Sleep(identity.NewStoreAge) // a younger store that lists strangers looks as if it had been emptied
 
 	_, err := server.Exec("postgres", "CREATE DATABASE staging OWNER "+pgtest.Guest)
 	check(t, err)
@@ -94,9 +97,10 @@ func TestCopyOfTheDatabaseHasNoCredentialAndStaysApart(t *testing.T) {
 		staging := s.newHost("KLATCH_STORE="+s.databaseURL("staging"), "KLATCH_SECRET="+secret.New().Encode())
 		staging.start()
 		staging.awaitApplication()
-		staging.awaitMembers(1)
-		tester := newVisitor("tester")
+		began, tester := time.Now(), newVisitor("tester")
 		testcluster.Eventually(t, func() error { return tester.step(staging) })
+		t.Logf("staging has sessions and a cache after %.1f s", time.Since(began).Seconds())
+		staging.awaitMembers(1)
 		production[0].awaitMembers(2)
 	})
 	l.stop()
