@@ -104,6 +104,7 @@ call GET "/pools/default/buckets/$bucket"
 if [ "$status" != 200 ]; then
 	say "making bucket $bucket"
 	until_true "bucket $bucket is made" made POST /pools/default/buckets --data "name=$bucket" --data bucketType=couchbase \
+		--data storageBackend=couchstore \
 		--data "ramQuota=$bucket_mb" --data "replicaNumber=$replicas" --data evictionPolicy=fullEviction --data flushEnabled=0
 fi
 until_true "bucket $bucket is healthy" healthy "/pools/default/buckets/$bucket"

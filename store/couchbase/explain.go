@@ -129,7 +129,7 @@ func (o Options) misconfiguration(err error) string {
 func (o Options) bucketAdvice() string {
 	return "if it is missing, create it with couchbase-cli bucket-create --bucket " + o.Bucket +
 		" --bucket-type couchbase --bucket-ramsize 256 --bucket-eviction-policy fullEviction" +
-		" --bucket-replica 2 (0 on a single server)"
+		" --storage-backend couchstore --bucket-replica 2 (0 on a single server)"
 }
 
 func (o Options) roleAdvice() string {

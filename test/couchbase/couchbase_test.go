@@ -83,11 +83,25 @@ const slowMachine = "kv-timeout=10s&durable-timeout=10s&start-wait=20s"
 // one-second resolution adds up to one more.
 const rounding = 3 * time.Second
 
+// A new bucket of the Enterprise Edition 8.0 has 128 vBuckets.
 func TestConformance(t *testing.T) {
 	t.Parallel()
+	for _, vbuckets := range []int{64, 128} {
+		t.Run(fmt.Sprint(vbuckets, " vBuckets"), func(t *testing.T) {
+			if vbuckets != 64 {
+				testkit.Integration(t)
+			}
+			t.Parallel()
+			testConformance(t, vbuckets)
+		})
+	}
+}
+
+func testConformance(t *testing.T, vbuckets int) {
 	start := time.Now() // only Advance moves the clock, because the suite reads records just before they expire
 	var ahead atomic.Int64
-	node := startNode(t, cbnode.Options{Now: func() time.Time { return start.Add(time.Duration(ahead.Load())) }})
+	now := func() time.Time { return start.Add(time.Duration(ahead.Load())) }
+	node := startNode(t, cbnode.Options{VBuckets: vbuckets, Now: now})
 	storetest.Run(t, storetest.Harness{
 		Open:     func(t *testing.T) store.Store { return open(t, options(t, node, slowMachine)) },
 		Advance:  func(d time.Duration) { ahead.Add(int64(d)) },
