@@ -430,6 +430,25 @@ paths:
           headers:
             Klatch-Unconfirmed: { $ref: "#/components/headers/Unconfirmed" }
         "503": { $ref: "#/components/responses/Problem" }
+  /v1/applications/{name}/sessions:
+    parameters:
+      - { name: name, in: path, required: true, schema: { type: string, maxLength: 256 } }
+    delete:
+      operationId: deleteApplicationSessions
+      security: [{ token: [write] }]
+      summary: End one page of an application's sessions
+      description: |
+        Repeat the call with each `next` as the `cursor`. It scans the tenant's sessions, so one that begins or is
+        rotated meanwhile may remain.
+      parameters:
+        - $ref: "#/components/parameters/Cursor"
+      responses:
+        "200":
+          description: The page's sessions have ended.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/Page" } }
+        "400": { $ref: "#/components/responses/Problem" }
+        "503": { $ref: "#/components/responses/Problem" }
   /v1/sessions/{id}/lock:
     parameters:
       - { name: id, in: path, required: true, schema: { type: string, pattern: "^[A-Za-z0-9_-]{27}$" } }

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"net/http"
 	"net/url"
 	"strings"
 
@@ -28,4 +29,20 @@ func (c Call) application() (rules.Application, error) {
 		application = application.WithUnnamed()
 	}
 	return application, nil
+}
+
+// clearApplication ends one page of an application's sessions. The path names the application, so that a missing header
+// cannot end those of all applications.
+func (c Call) clearApplication() error {
+	application, err := rules.NewApplication(c.Request.PathValue("name"))
+	if err != nil {
+		return err
+	}
+	next, err := c.sessions.For(application).Clear(c.Context(), c.query.Get("cursor"))
+	if err != nil {
+		return err
+	}
+	return c.writeJSON(http.StatusOK, struct {
+		Next string `json:"next,omitempty"`
+	}{next})
 }

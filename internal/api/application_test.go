@@ -74,6 +74,29 @@ func TestApplicationCannotTouchAnothersSession(t *testing.T) {
 	})
 }
 
+func TestClearEndsOnlyTheSessionsOfItsApplication(t *testing.T) {
+	r := newRig(t)
+	kept, _ := r.logIn(wiki)
+	var ended []string
+	for range 100 {
+		cookie, _ := r.logIn(shop)
+		ended = append(ended, cookie)
+	}
+	const path = "/v1/applications/shop/sessions"
+	next := r.expect(200, "DELETE", path, "").body["next"]
+	if next == nil {
+		t.Fatal("got no cursor, want a second page")
+	}
+	if got := r.expect(200, "DELETE", fmt.Sprint(path, "?cursor=", next), "").body["next"]; got != nil {
+		t.Errorf("next = %v, want none", got)
+	}
+	for _, cookie := range ended {
+		r.expect(404, "GET", "/v1/session", "", cookie, shop)
+	}
+	r.expect(200, "GET", "/v1/session", "", kept, wiki)
+	r.expect(400, "DELETE", path+"?cursor=wrong", "")
+}
+
 func TestApplicationHeaderIsValidated(t *testing.T) {
 	r := newRig(t)
 	for _, value := range []string{"", "%zz", "%ff", "a;b", ";unnamed", strings.Repeat("x", 257)} {

@@ -51,6 +51,8 @@ var samples = map[string][]string{
 	"GET /v1/users/{name}/sessions":    {""},
 	"DELETE /v1/users/{name}/sessions": {""},
 
+	"DELETE /v1/applications/{name}/sessions": {""},
+
 	"POST /v1/listeners/{name}/claims":             {""},
 	"DELETE /v1/listeners/{name}/claims/{receipt}": {""},
 
@@ -122,7 +124,7 @@ func TestRouteGrowth(t *testing.T) {
 			ofTenants := strings.Contains(route, "/v1/tenants")
 			if i == 0 {
 				want := growth.Constant
-				if ofTenants {
+				if ofTenants || strings.Contains(route, "/v1/applications/") { // the latter scans one page
 					want = growth.Linear
 				}
 				check("records", 10, want, func(n int) (data, int) { return data{n, 1, 0}, 1 })

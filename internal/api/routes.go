@@ -33,6 +33,8 @@ func tenantRoutes() Routes {
 		"GET /v1/users/{name}/sessions":    ofTenant(access.Read, Call.getDevices).withoutValues(),
 		"DELETE /v1/users/{name}/sessions": repeatable(Call.logoutUser, "also", "confirm").loggingOut(always),
 
+		"DELETE /v1/applications/{name}/sessions": ofTenant(access.Write, Call.clearApplication, "cursor"),
+
 		"POST /v1/listeners/{name}/claims":             ofTenant(access.Write, Call.claimEnded),
 		"DELETE /v1/listeners/{name}/claims/{receipt}": ofTenant(access.Write, Call.acknowledgeClaim),
 

@@ -146,8 +146,11 @@ func shortOfCPU() Problem {
 
 // NotFound describes an unknown path.
 func NotFound(path string) Problem {
-	return New(http.StatusNotFound, "not-found", "No such resource",
-		"There is no resource at %.100q. docs/openapi.yaml lists all resources.", path)
+	advice := "docs/openapi.yaml lists all resources."
+	if strings.HasPrefix(path, "/v1/v1/") || path == "/v1/readyz" {
+		advice = "A node's URL must not end in /v1, because the clients add that."
+	}
+	return New(http.StatusNotFound, "not-found", "No such resource", "There is no resource at %.100q. %s", path, advice)
 }
 
 // MethodNotAllowed describes a method that the resource does not support. allowed lists the supported methods.
