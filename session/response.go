@@ -28,16 +28,18 @@ type responseWriter struct {
 	room    [2]string   // limitCaches stores its two header values here, to avoid allocations
 	outer   http.Header // in Gin and Echo, the headers from before the handler ran; an error page keeps them
 
-	sending sync.Mutex // guards the next three fields, and serializes writes to the client
-	settled bool       // the final save has run, or will never run
-	begun   bool       // the header has been sent
-	err     error      // the save error; if set, the handler's output is discarded
+	sending sync.Mutex   // guards the next four fields, and serializes writes to the client
+	stream  *eventStream // nil for other responses
+	settled bool         // the final save has run, or will never run
+	begun   bool         // the header has been sent
+	err     error        // the save error, or ErrGone for a stream; if set, the handler's output is discarded
 
-	mu       sync.Mutex  // guards the fields below; to set closed, hold the mutex sending as well
+	mu       sync.Mutex  // guards the fields below; to set closed or released, hold the mutex sending as well
 	header   http.Header // the handler's headers, sent when the response starts; allocated lazily
 	shared   bool        // the field header is the same map as to.Header(), not a copy
 	personal bool        // the handler has used the session; set only after the final save
 	closed   bool
+	released bool // the handler has returned
 }
 
 var errReturned = fmt.Errorf("%w: the handler has returned", ErrLate)
@@ -72,6 +74,12 @@ func (w *responseWriter) sendStatus(status int, do func() error) error {
 	w.prepare(status)
 	if w.err != nil {
 		return w.err
+	}
+	if !w.begun && isEventStream(w.to.Header()) && w.stream == nil {
+		w.stream = new(eventStream)
+	}
+	if w.stream != nil {
+		w.watchStream()
 	}
 	err := do()
 	w.begun = w.begun || !errors.Is(err, http.ErrNotSupported) // a handler may respond after a refused Hijack
@@ -205,6 +213,10 @@ func (w *responseWriter) release() {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	w.released = true
+	if w.stream != nil && w.stream.stopWatch != nil {
+		w.stream.stopWatch()
+	}
 	_, wrapped := w.to.(unwrapper)
 	switch {
 	case w.shared:

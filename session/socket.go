@@ -10,11 +10,23 @@ import (
 // logged-in user, the connection is closed when that session ends or gets a new secret. Otherwise it would keep serving
 // Ann after her logout. A handler that calls Watch closes its connection itself, so that it can say why.
 func (c *requestState) closeWithLogin(conn net.Conn) net.Conn {
+	stop := c.afterLogout(func() {
+		_ = conn.Close() // the handler's next read or write fails
+	})
+	if stop == nil {
+		return conn
+	}
+	return &watchedConn{conn, stop}
+}
+
+// afterLogout calls end when the session ends or gets a new secret, unless the handler has called Watch by then. It
+// returns the function that stops the watch, or nil if the handler has not seen a logged-in user.
+func (c *requestState) afterLogout(end func()) context.CancelFunc {
 	c.mu.Lock()
 	s, used := c.session, c.stage.used()
 	c.mu.Unlock()
 	if !used || s == nil || !s.Saved() || s.User() == "" {
-		return conn
+		return nil
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	c.db.GoWatch(stop, func() {
@@ -22,13 +34,13 @@ func (c *requestState) closeWithLogin(conn net.Conn) net.Conn {
 			err := c.db.Watch(ctx, s.ID(), s, true)
 			if errors.Is(err, ErrGone) {
 				if !c.watched.Load() {
-					_ = conn.Close() // the handler's next read or write fails
+					end()
 				}
 				return
 			}
 		}
 	})
-	return &watchedConn{conn, stop}
+	return stop
 }
 
 // watchedConn stops the watch of its session when it is closed.

@@ -18,8 +18,8 @@ import (
 //   - [ErrClosed]: the node is draining or closing. The client can reconnect to another one.
 //   - A store error: the session could not be loaded, or has been unreadable for a minute.
 //
-// The middleware closes the hijacked connection of a logged-in user when the session ends, unless the handler has
-// called Watch.
+// The middleware closes the hijacked connection or the event stream of a logged-in user when the session ends, unless
+// the handler has called Watch.
 //
 // The context normally ends within milliseconds. If gossip is down, it takes up to 15 seconds.
 //
