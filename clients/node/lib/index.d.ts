@@ -97,9 +97,13 @@ export class KlatchStore extends Store {
   logoutSession(user: string | number, id: string): Promise<boolean>;
   /**
    * Ends all of a user's sessions. That user's requests in flight can no longer log in again, except for the calling
-   * request, `req`, as after a password change.
+   * request, `req`, as after a password change. `also` names other applications in which to end the user's sessions.
    */
-  logoutEverywhere(user: string | number, req?: { session: object }): Promise<void>;
+  logoutEverywhere(
+    user: string | number,
+    req?: { session: object },
+    options?: { also?: readonly string[] },
+  ): Promise<void>;
   /** Ends the other sessions of the request's user, and replaces `req.session` with a copy that has a new ID. */
   logoutOthers(req: Request): Promise<void>;
   /**
@@ -121,6 +125,8 @@ export class KlatchStore extends Store {
   set(id: string, session: SessionData, callback?: (error: Error | null) => void): void;
   /** Ends a session. `id` is a session ID, or a public ID from `sessionsOf`. */
   destroy(id: string, callback?: (error: Error | null) => void): void;
+  /** Ends all sessions of this application. A session that begins or gets a new ID meanwhile may remain. */
+  clear(callback?: (error: Error | null) => void): void;
   touch(id: string, session: SessionData, callback?: (error: Error | null) => void): void;
 }
 

@@ -60,6 +60,7 @@ const SERVERS = {
     app.use(sessions).ws("/", echoUser);
     return openWebSocket.bind(null, await serve(t, server));
   },
+  "server-sent events": serveEvents,
   "Socket.IO with a WebSocket": socketIoWith(["websocket"]),
   "Socket.IO with polling": socketIoWith(["polling"]),
   "Socket.IO with an upgrade": socketIoWith(["polling", "websocket"]),
@@ -137,6 +138,25 @@ for (const [name, startServer] of Object.entries(SERVERS)) {
     await round();
     assert.equal(await ask(), "closed");
   });
+}
+
+/** Starts a server with the given sessions, and returns a function like openWebSocket for its server-sent events. */
+async function serveEvents(t, sessions) {
+  let sendUser;
+  const app = express4().use(sessions, (req, res) => {
+    res.writeHead(200, { "Content-Type": "text/event-stream" }).flushHeaders();
+    sendUser = () => res.write(req.session.userId);
+  });
+  const url = await serve(t, http.createServer(app));
+  return async (cookie) => {
+    const [response] = await once(http.get(url, { headers: { cookie } }), "response");
+    const closed = new Promise((resolve) => response.on("error", () => resolve("closed")));
+    const sendEvent = sendUser;
+    return () => {
+      sendEvent();
+      return Promise.race([closed, once(response, "data").then(String, () => closed)]);
+    };
+  };
 }
 
 testOn(["middleware"], "a socket outlives a new ID only until the browser has its cookie", async (start, kind, t) => {

@@ -3,6 +3,7 @@
 // Which application and which user a session belongs to.
 
 const assert = require("node:assert/strict");
+const { randomUUID } = require("node:crypto");
 const { test } = require("node:test");
 const { KlatchStore, MemoryStore } = require("connect-klatch");
 const express = require("express");
@@ -10,7 +11,7 @@ const expressSession = require("express-session");
 const { RedisStore } = require("./connect-redis.mjs");
 const { Passport } = require("passport");
 const { KLATCH, withControl } = require("./controls.js");
-const { listen, login, send, set, startSite } = require("./site.js");
+const { invoke, listen, login, send, set, startSite } = require("./site.js");
 
 const { servers, testOn } = withControl();
 
@@ -51,6 +52,34 @@ testOn(KLATCH, "applications share sessions and users only if they have the same
   await blog.store.logoutEverywhere(1);
   assert.deepEqual([await customer.values(), await author.values()], [{ user: 1 }, {}]);
   await shop.store.logoutEverywhere(1);
+});
+
+testOn(KLATCH, "logoutEverywhere reaches the applications that it names", async (start) => {
+  const sites = await Promise.all(["accounts", "shop", "a&b ü", "blog"].map((application) => start({ application })));
+  const browsers = sites.map((site) => site.browser());
+  await Promise.all(browsers.map((browser) => browser.visit(login(154))));
+  const { store } = sites[0];
+  await assert.rejects(store.logoutEverywhere(154, { also: ["shop"] }), /third argument/);
+  await assert.rejects(store.logoutEverywhere(154, undefined, { also: "shop" }), /must be an array/);
+  await store.logoutEverywhere(154, undefined, { also: ["shop", "a&b ü"] });
+  assert.deepEqual(await Promise.all(browsers.map((browser) => browser.values())), [{}, {}, {}, { user: 154 }]);
+});
+
+testOn(KLATCH, "clear ends all sessions of its application, and no others", async (start) => {
+  const [shop, blog] = await Promise.all(["cleared/ü", "kept"].map((application) => start({ application })));
+  const [customer, author] = [shop.browser(), blog.browser()];
+  await Promise.all([customer.visit(login(155)), author.visit(login(155))]);
+  const guests = Array.from({ length: 150 }, () => randomUUID()); // more than one page
+  for (const id of guests) await shop.store.set(id, { cookie: {}, cart: "tea" });
+
+  const { status } = await customer.visit((req) => invoke(req.sessionStore, "clear"));
+  assert.deepEqual([status, await customer.values(), await author.values()], [200, {}, { user: 155 }]);
+  for (const id of guests) assert.equal(await shop.store.get(id), null);
+});
+
+test("a node's URL that ends in /v1 is named as the cause", async (t) => {
+  const store = newStore(t, { nodes: `${servers.node.url}/v1` });
+  await assert.rejects(store.get("id"), { stack: /must not end in \/v1/ });
 });
 
 test("control: connect-redis separates applications that have different prefixes", async (t) => {

@@ -9,7 +9,9 @@ from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
 from django.test import SimpleTestCase, override_settings
 from django.utils import timezone
+from fastapi import Request
 
+import klatch.asgi
 import klatch.django
 import klatch.flask
 from klatch.django.conf import get_client
@@ -64,6 +66,32 @@ class NameTests(SimpleTestCase):
             customer.visit(lambda web: web.logout_everywhere(web.session["user"]))
             self.assertEqual((reader.data(), customer.data()), ({"user": user}, {}))
 
+    def test_logout_reaches_the_applications_that_it_names(self):
+        def on_django(user, also):
+            klatch.django.logout_everywhere(user, also=also)
+
+        def on_flask(user, also):
+            Browser(FlaskSite()).visit(lambda web: web.logout_everywhere(user, also=also))
+
+        def on_asgi(user, also):
+            site = ASGISite()
+
+            @site.app.post("/reset")
+            async def reset(request: Request):
+                await klatch.asgi.logout_everywhere(request, user, also=also)
+
+            site.send("POST", "/reset", {}).raise_for_status()
+
+        for log_out in (on_django, on_flask, on_asgi):
+            user = unique()
+            browsers = [Browser(FlaskSite(application=name)) for name in ("test", "shop", "a&b ü", "blog")]
+            for browser in browsers:
+                browser.visit(put(user=user))
+            log_out(user, ["shop", "a&b ü"])
+            self.assertEqual([browser.data() for browser in browsers], [{}, {}, {}, {"user": user}])
+            log_out(user, "blog")
+            self.assertEqual(browsers[-1].data(), {})
+
     def test_session_without_a_name_is_served_by_default_and_revoked_by_all(self):
         user = unique()
         browser = django_browser.Browser(_auth_user_id=user)
@@ -85,6 +113,10 @@ class NameTests(SimpleTestCase):
         self.assertEqual(old.copy().read(), {"a": 1})
         with django_named("default"):
             self.assertEqual(old.copy().read(), {})
+
+    def test_url_that_ends_in_v1_is_named_as_the_cause(self):
+        with override_settings(KLATCH={"APPLICATION": "test", "NODES": [NODE + "/v1"]}):
+            self.assertRaisesMessage(klatch.django.KlatchError, "must not end in /v1", klatch.django.sessions_of, 1)
 
     def test_start_and_job_fail_without_a_name(self):
         self.assertRaisesRegex(ValueError, "KLATCH_APPLICATION .* 'default'", FlaskSite, application=None)

@@ -42,8 +42,9 @@ class PlainResponse {
    * Wraps the response, and returns holdResponse's `newReporter`.
    *
    * @param {(action: () => unknown) => unknown} callAsRequest runs calls of the store as those of this request
+   * @param {() => void} onEventStream
    */
-  start(callAsRequest) {
+  start(callAsRequest, onEventStream) {
     const res = this.#res;
     const { end, writeHead } = res;
     /** @type {(...args: unknown[]) => unknown} */
@@ -60,7 +61,7 @@ class PlainResponse {
     };
     res.writeHead = wrappedWriteHead;
     res.end = wrappedEnd;
-    return holdResponse(res, this.#prepare.bind(this), this.#onError);
+    return holdResponse(res, this.#prepare.bind(this), this.#onError, onEventStream);
   }
 
   /**

@@ -41,7 +41,7 @@ const DISCARD_LENGTH = 16 * 1024 * 1024;
  * Wraps the response's output methods, so that the session can be saved before the browser gets the response. The
  * wrappers call `prepare({ status, last, longLived })` before the response starts, and again before it ends (`last`).
  * `longLived` marks an event stream or a download. If `prepare` returns a promise, the response is held: the route's
- * writes are queued until that promise settles.
+ * writes are queued until that promise settles. `onEventStream` is called when server-sent events begin.
  *
  * If the promise is rejected, the route's output is discarded, and the application's error handlers respond once the
  * route has called `end`. If the route has not called `end` within a second, the browser gets a plain error instead. A
@@ -51,7 +51,7 @@ const DISCARD_LENGTH = 16 * 1024 * 1024;
  * `req.session.save(callback)`. `newReporter` returns the function to call if that callback throws. That function
  * passes the exception to Express's error handlers, or to `onError` if they can no longer respond.
  */
-function holdResponse(res, prepare, onError) {
+function holdResponse(res, prepare, onError, onEventStream) {
   const original = {};
   let started = false;
   let ended = false; // the application has called `end`, though that call may still be queued
@@ -112,8 +112,9 @@ function holdResponse(res, prepare, onError) {
     } else {
       const status = method === "writeHead" ? args[0] : res.statusCode;
       const last = method === "end";
-      const longLived = !started && !last && isLongLived(res, method === "writeHead" ? (args[2] ?? args[1]) : null);
-      const pending = (!started || last) && prepare({ status, last, longLived });
+      const kind = !started && !last && longLivedKind(res, method === "writeHead" ? (args[2] ?? args[1]) : null);
+      if (kind === "events") onEventStream();
+      const pending = (!started || last) && prepare({ status, last, longLived: Boolean(kind) });
       started = true;
       if (!pending) return original[method].apply(res, args);
       hold(pending, method, args).catch(abort);
@@ -217,14 +218,15 @@ function ignoreSecondResponse(res, onError) {
   res.on("error", onError); // a second response's `write` or `end` emits "error", which would end the process
 }
 
-/** Reports whether a response is an event stream or a download. `headers` is the argument of `writeHead`, if any. */
-function isLongLived(res, headers) {
+/** Returns "events", "download" or undefined. `headers` is the argument of `writeHead`, if any. */
+function longLivedKind(res, headers) {
   const namesAndValues = flattenHeaders(headers);
   function header(name) {
     const index = namesAndValues.findIndex((item, i) => i % 2 === 0 && String(item).toLowerCase() === name);
     return index < 0 ? res.getHeader(name) : namesAndValues[index + 1];
   }
-  return EVENT_STREAM.test(header("content-type")) || ATTACHMENT.test(header("content-disposition"));
+  if (EVENT_STREAM.test(header("content-type"))) return "events";
+  return ATTACHMENT.test(header("content-disposition")) ? "download" : undefined;
 }
 
 /** Returns alternating names and values. `writeHead` takes such a list, a list of pairs, or an object. */

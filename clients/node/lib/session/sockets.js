@@ -11,7 +11,7 @@ const CHECK_MS = 5_000;
  * @typedef {{ req: Request, res?: import("node:http").ServerResponse, visit: any }} WebRequest
  */
 
-/** One WebSocket, or one connection of Socket.IO, which may consist of many requests. */
+/** One WebSocket, one stream of server-sent events, or one connection of Socket.IO, which may consist of many requests. */
 class Link {
   ended = false;
   user = ""; // the first user that the socket has seen in its session
@@ -59,7 +59,7 @@ class Link {
   }
 }
 
-/** Closes the sockets whose sessions have ended. It makes calls only while there are sockets. */
+/** Closes the sockets and event streams whose sessions have ended. It makes calls only while there are some. */
 class Sockets {
   /** @type {Set<Link>} */
   #links = new Set();
@@ -97,13 +97,23 @@ class Sockets {
       // Engine.IO lets a WebSocket "upgrade" to a second one. A thief could open that one without the stolen cookie.
       refuse(req);
     } else if (asksForWebSocket(req)) {
-      const link = new Link(request);
-      link.add(request);
-      this.#watch(link);
+      this.watchRequest(request);
     } else if (res && engine?.transport === "polling" && !engine.sid) {
       onHandshake(req, res, (sid) => this.#watchPolling(request, sid));
     }
     return undefined;
+  }
+
+  /**
+   * Watches a request that carries a WebSocket or an event stream.
+   *
+   * @param {WebRequest} request
+   */
+  watchRequest(request) {
+    if (!request.req.socket?.on) return;
+    const link = new Link(request);
+    link.add(request);
+    this.#watch(link);
   }
 
   close() {

@@ -97,6 +97,7 @@ class Origin {
  * request, and passes the call to that request's Visit.
  */
 class KlatchStore extends expressSession.Store {
+  #application; // its name, percent-encoded
   #client;
   #config;
   #arrivals = new Arrivals();
@@ -132,9 +133,9 @@ class KlatchStore extends expressSession.Store {
     const warn = oncePerText((text) => this.#client.logger.warn(`klatch: ${text}`));
     const locks = lockMatcher(lockPaths, noLockPaths);
     this.#users = new KnownUsers(user, warn);
-    const encodedName = encodeApplication(application);
+    this.#application = encodeApplication(application);
     this.#client = new Client(connection);
-    const client = forApplication(this.#client, encodedName);
+    const client = forApplication(this.#client, this.#application);
     this.#sockets = new Sockets(client);
     this.#ids = new Ids(this.#client);
     this.#config = { client, locks, hasLocks: lockPaths.length > 0, ttl, userOf: this.#users.userOf, warn };
@@ -253,7 +254,7 @@ class KlatchStore extends expressSession.Store {
         } else {
           this.createSession(req, session);
         }
-        request.newReporter = exchange.start();
+        request.newReporter = exchange.start(() => this.#sockets.watchRequest(request));
       } catch (failure) {
         visit.stored.unlock();
         return next(failure);
@@ -339,6 +340,10 @@ class KlatchStore extends expressSession.Store {
     return this.#toCallback(this.#destroyOwn(id) ?? this.#destroy(id), callback);
   }
 
+  clear(callback) {
+    return this.#toCallback(this.#clear(), callback);
+  }
+
   regenerate(req, callback) {
     const { res, visit } = this.#attach(req);
     const willSave = res?.headersSent === false;
@@ -388,12 +393,15 @@ class KlatchStore extends expressSession.Store {
     return true;
   }
 
-  async logoutEverywhere(user, req = this.#currentRequest()?.req) {
+  async logoutEverywhere(user, req = this.#currentRequest()?.req, { also = [] } = {}) {
+    checkOption(Array.isArray(also), "also must be an array of applications' names");
+    checkOption(!req?.also, "pass { also } as the third argument, after the request or undefined");
+    const query = also.map((name) => `also=${encodeApplication(name)}`).join("&");
     const visit = this.#visitOf(req);
     await visit?.pending;
     const stored = visit?.stored;
     const headers = { "Idempotency-Key": randomUUID(), ...(stored?.proof && { "Klatch-Proof": stored.proof }) };
-    await this.#callUser("DELETE", user, { headers, logout: true });
+    await this.#callUser("DELETE", user, { headers, logout: true }, query && `?${query}`);
     if (stored?.user === userName(user)) visit.noteRevocation(req.session);
   }
 
@@ -550,14 +558,26 @@ class KlatchStore extends expressSession.Store {
     if (PUBLIC_ID.test(id)) await this.#destroyByPublicId(id);
   }
 
+  /** Each call ends one page of the application's sessions. */
+  async #clear() {
+    const { req, visit } = this.#currentRequest() ?? {};
+    const path = `/v1/applications/${this.#application}/sessions`;
+    let next;
+    do {
+      const query = next ? `?cursor=${encodeURIComponent(next)}` : "";
+      ({ next } = (await this.#config.client.call("DELETE", path + query)).body);
+    } while (next);
+    if (visit?.stored.exists) visit.noteRevocation(req.session);
+  }
+
   #destroyByPublicId(id) {
     return this.#config.client.call("DELETE", `/v1/sessions/${id}?confirm`, { affinity: id, logout: true });
   }
 
-  #callUser(method, user, options) {
+  #callUser(method, user, options, query = "") {
     this.#users.check(this.#namedOtherStore && !this.#generate);
     const name = userName(user);
-    return this.#config.client.call(method, `/v1/users/${encodeURIComponent(name)}/sessions`, {
+    return this.#config.client.call(method, `/v1/users/${encodeURIComponent(name)}/sessions${query}`, {
       affinity: name,
       ...options,
     });
@@ -575,7 +595,10 @@ class KlatchStore extends expressSession.Store {
       this.#requests.set(req, request);
       if (req.res?.headersSent === false) {
         request.plain = new PlainResponse(request, (error) => this.#config.onError(error, req));
-        request.newReporter = request.plain.start((action) => this.#callAs(request, action));
+        request.newReporter = request.plain.start(
+          (action) => this.#callAs(request, action),
+          () => this.#sockets.watchRequest(request),
+        );
       } else {
         request.visit.response = ResponseState.RESPONDED;
       }

@@ -3,6 +3,7 @@
 A parameter named user takes the user's ID, as SessionMiddleware finds it in the session through its own setting `user`.
 """
 
+from collections.abc import Iterable
 from typing import Any
 
 from starlette.requests import HTTPConnection
@@ -50,10 +51,13 @@ async def logout_session(request: HTTPConnection, user: User, session_id: str) -
     return await run_to_end(lambda: caller.logout_session(user, session_id))
 
 
-async def logout_everywhere(request: HTTPConnection, user: User) -> None:
-    """End all sessions of a user. If that includes this request's session, the request goes on with an empty one."""
+async def logout_everywhere(request: HTTPConnection, user: User, *, also: Iterable[str] = ()) -> None:
+    """End all sessions of a user. If that includes this request's session, the request goes on with an empty one.
+
+    also names other applications in which to end the user's sessions.
+    """
     caller = _caller(request)
-    await run_to_end(lambda: caller.logout_everywhere(user))
+    await run_to_end(lambda: caller.logout_everywhere(user, also))
 
 
 async def logout_others(request: HTTPConnection) -> None:

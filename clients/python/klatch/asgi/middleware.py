@@ -10,7 +10,7 @@ from typing import Literal
 from starlette.concurrency import run_in_threadpool
 from starlette.datastructures import MutableHeaders, Secret
 from starlette.exceptions import HTTPException
-from starlette.requests import HTTPConnection, Request
+from starlette.requests import ClientDisconnect, HTTPConnection, Request
 from starlette.responses import PlainTextResponse, Response
 from starlette.status import WS_1013_TRY_AGAIN_LATER
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
@@ -21,6 +21,7 @@ from ..client.greenlets import run_cancelable
 from ..client.options import parse_paths
 from ..session.block import end_abandoned_blocks
 from ..session.sockets import WatchedSocket
+from ..session.streams import WatchedStream, is_event_stream
 from ..web.codec import Codec
 from ..web.config import Config, UserSetting
 from ..web.session import error_headers
@@ -58,7 +59,7 @@ async def _application_page(request: Request, error: KlatchError) -> Response:
 class SessionMiddleware:
     """Loads request.session before the handler, and saves it before the response starts. It needs asyncio.
 
-    A WebSocket is closed when its session ends.
+    A WebSocket or a stream of server-sent events is closed when its session ends.
 
     The arguments up to `partitioned` are those of Starlette's SessionMiddleware, and the package's README describes the
     others. `user` says where the session has the user's ID. It has no default, because klatch rotates the session's ID
@@ -135,9 +136,10 @@ class SessionMiddleware:
         session = RequestSession(self._shared, scope, path, {} if is_exempt else HTTPConnection(scope).cookies)
         scope[SCOPE_KEY] = session
         started = False
+        stream: WatchedStream | None = None
 
         async def send_after_saving(message: Message) -> None:
-            nonlocal started
+            nonlocal started, stream
             if message["type"] == "http.response.start" and not is_exempt:
                 await _save(session, scope, message["status"])
                 # Copy the headers, because an application may send one Response object to all visitors.
@@ -145,7 +147,9 @@ class SessionMiddleware:
                 self._add_headers(session, MutableHeaders(raw=message["headers"]))
             started = True
             session.is_streaming = message["type"] == "http.response.start" or message.get("more_body", False)
-            await send(message)
+            await (stream.send if stream else send)(message)
+            if session.session_key and _begins_event_stream(message):
+                stream = WatchedStream(lambda: session.remote, send)
 
         try:
             if not is_exempt:
@@ -157,6 +161,8 @@ class SessionMiddleware:
             else:
                 await self.app(scope, receive, send_after_saving)
         except Exception as raised:
+            if stream and stream.has_ended and _is_disconnect(raised):
+                return
             # Another middleware may have wrapped the KlatchError, as in an ExceptionGroup. So if the exception is of
             # another type, use the error that the session has recorded, if any.
             error = raised if isinstance(raised, KlatchError) else session.error
@@ -170,6 +176,8 @@ class SessionMiddleware:
                 await page(scope, receive, send)
         finally:
             try:
+                if stream:
+                    await stream.stop()
                 await end_abandoned_blocks(session.remote.locks)
             finally:
                 await session.aunlock()
@@ -221,6 +229,20 @@ async def _save(session: RequestSession, scope: Scope, status: int) -> None:
     if step:
         await session.run(step)
     await session.aunlock()
+
+
+def _begins_event_stream(message: Message) -> bool:
+    if message["type"] == "http.response.start":
+        for name, value in message.get("headers", ()):
+            if name.lower() == b"content-type":
+                return is_event_stream(value.decode("latin-1"))
+    return False
+
+
+def _is_disconnect(error: Exception) -> bool:
+    """Report whether an error only says that a response could not be sent. Task groups wrap such errors."""
+    _, others = ExceptionGroup("", [error]).split((OSError, ClientDisconnect))
+    return others is None
 
 
 def _route_path(scope: Scope) -> str:

@@ -1,4 +1,4 @@
-"""Finds the open WebSockets whose session has ended."""
+"""Finds the open WebSockets and event streams whose session has ended."""
 
 import itertools
 import json

@@ -8,12 +8,14 @@ from django.contrib.sessions import middleware
 from django.core import checks
 from django.core.signals import request_started
 from django.dispatch import receiver
+from django.urls import get_resolver
 from django.utils.module_loading import import_string
 
 from ..client.options import application_of
 from .middleware import SessionMiddleware
 from .schemas import missing_site
 from .store import uses_klatch
+from .table import CURE, modules_with_table, report_saves
 
 
 @checks.register()
@@ -43,6 +45,23 @@ def check_separation(**kwargs: Any) -> list[checks.CheckMessage]:
     return messages
 
 
+@checks.register(checks.Tags.urls)
+def check_table(**kwargs: Any) -> list[checks.CheckMessage]:
+    """Report the modules that use Django's session table beside klatch's engine."""
+    if not uses_klatch():
+        return []
+    if getattr(settings, "ROOT_URLCONF", None):
+        _ = get_resolver().urlconf_module  # imports the views
+    return [
+        checks.Warning(
+            f"{name} imports Django's session table or its engine, but the sessions are in klatch.",
+            CURE,
+            id="klatch.W002",
+        )
+        for name in modules_with_table()
+    ]
+
+
 def has_middleware() -> bool:
     return any(_derives_from(path, SessionMiddleware) for path in settings.MIDDLEWARE)
 
@@ -63,6 +82,7 @@ def _check_at_first_request(**kwargs: Any) -> None:
     before this module has been imported and has registered its own.
     """
     if request_started.disconnect(_check_at_first_request):
-        for message in check_middleware():
+        report_saves()
+        for message in check_middleware() + check_table():
             if not message.is_silenced():
                 logging.getLogger("klatch").log(message.level, "%s %s", message.msg, message.hint)

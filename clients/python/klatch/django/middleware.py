@@ -23,6 +23,7 @@ from django.views import debug, defaults
 from ..client import KlatchError
 from ..session.block import uninterrupted
 from ..session.locks import REQUEST
+from ..session.streams import auntil_logout, is_event_stream, until_logout
 from .conf import get_application, get_client, get_options
 from .request import current_request, is_on_locked_path, locks_of, origin_of
 from .store import SessionStore, UnlockedBlock, check_django
@@ -189,6 +190,9 @@ class SessionMiddleware(middleware.SessionMiddleware):
         if response.streaming:
             session.streaming = True
             session.origin = origin_of(request)
+            if session.session_key and is_event_stream(response.get("Content-Type", "")):
+                watch = auntil_logout if response.is_async else until_logout
+                response.streaming_content = watch(response.streaming_content, lambda: session.remote)
             if response.is_async and session.session_key:
                 response.streaming_content = watched_stream(response.streaming_content, session.remote.locks)
         _adjust_cookies(request, response, session)

@@ -5,6 +5,7 @@ a call fails. So that tests need no node, they also work with Django's database 
 With KLATCH["SITE"], they apply to the current site.
 """
 
+from collections.abc import Iterable
 from importlib import import_module
 
 from django.conf import settings
@@ -48,8 +49,8 @@ def logout_session(user: object, session_id: str) -> bool:
     return True
 
 
-def logout_everywhere(user: object) -> None:
-    """End all sessions of a user.
+def logout_everywhere(user: object, *, also: Iterable[str] = ()) -> None:
+    """End all sessions of a user, in this application and in those that also names.
 
     Other requests in flight that have read one of those sessions can then no longer log in. The calling request can, so
     that a user can stay logged in after changing her password.
@@ -60,7 +61,7 @@ def logout_everywhere(user: object) -> None:
             session.delete()
         return
     caller = getattr(_current_session(), "remote", None) or SiteSession(None)
-    revoke(caller, name)
+    revoke(caller, name, also)
 
 
 def logout_others(request: HttpRequest) -> None:

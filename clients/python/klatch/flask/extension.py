@@ -1,5 +1,6 @@
 """The extension, and its hooks into a request."""
 
+import contextlib
 import functools
 from collections.abc import Iterable
 from http import HTTPStatus
@@ -17,11 +18,13 @@ from ..web.session import error_headers
 from .remember import RememberingSession
 from .session import USER_KEY, RequestSession, Session
 from .socketio import is_event, watch_connection
+from .streams import watch_events, watching_socket
 
 _PREFIX = "KLATCH_"
 # The key under which the WSGI environment holds the RequestSession. The request hooks in this module get it from there,
 # because using flask.session would mark the session as accessed, and add Vary: Cookie to every response.
 _STATE = "klatch.session"
+_SOCKET_WATCH = "klatch.socket"  # an ExitStack, while the route of a WebSocket runs
 
 # If the save fails, an error page replaces the view's response, and keeps only these headers. Any other could belong to
 # the view's success, such as the Location of a redirect.
@@ -74,6 +77,8 @@ class SessionInterface(sessions.SessionInterface):
                 _save(state, response)
         finally:
             state.unlock()
+        if response.is_streamed:
+            watch_events(state, response)
         # A streamed body may read the session after the headers are sent, so it needs Vary: Cookie in advance. A plain
         # file, which has direct_passthrough set, never reads the session.
         may_load_later = response.is_streamed and not response.direct_passthrough
@@ -124,6 +129,8 @@ class _Unlocking:
             return self._app(environ, start_response)
         finally:
             if state := environ.pop(_STATE, None):
+                if state.is_websocket and (watch := environ.pop(_SOCKET_WATCH, None)):
+                    watch.close()
                 state.unlock()
 
 
@@ -172,6 +179,9 @@ def _start_request(app: Flask, **_: Any) -> None:
     # A WebSocket takes no lock. So recognize one by its route, and not by the Upgrade header, which any visitor could
     # send to avoid the lock.
     state.is_websocket = bool(request.url_rule and request.url_rule.websocket)
+    if state.is_websocket:
+        watch = request.environ[_SOCKET_WATCH] = contextlib.ExitStack()
+        watch.enter_context(watching_socket(state, request.environ))
     state.begin_action(request.method, request.path, request.query_string, request.environ)
     if not state.is_websocket and state.config.is_locked(request.method, request.path):
         state.open(locked=True)

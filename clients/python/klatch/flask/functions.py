@@ -7,7 +7,7 @@ user.get_id(), which need not be user.id.
 import logging
 import reprlib
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import datetime
 from typing import Any, Protocol
 
@@ -58,9 +58,12 @@ def logout_session(user: LoginUser | User, session_id: str) -> bool:
     return _caller().logout_session(_id_of(user), session_id)
 
 
-def logout_everywhere(user: LoginUser | User) -> None:
-    """End all sessions of a user. If that includes this request's session, the request goes on with an empty one."""
-    _caller().logout_everywhere(_id_of(user))
+def logout_everywhere(user: LoginUser | User, *, also: Iterable[str] = ()) -> None:
+    """End all sessions of a user. If that includes this request's session, the request goes on with an empty one.
+
+    also names other applications in which to end the user's sessions.
+    """
+    _caller().logout_everywhere(_id_of(user), also)
 
 
 def logout_others() -> None:

@@ -1,5 +1,7 @@
 """Ties Flask-Login's remember cookie to a remember token in the nodes, so that every logout revokes it."""
 
+from collections.abc import Iterable
+
 from flask import Flask, Request, Response
 
 from ..client.errors import KlatchError, SessionGone
@@ -38,8 +40,8 @@ class RememberingSession(RequestSession):
         self._is_cleared = True
         super().clear()
 
-    def logout_everywhere(self, user: User) -> None:
-        super().logout_everywhere(user)
+    def logout_everywhere(self, user: User, also: Iterable[str]) -> None:
+        super().logout_everywhere(user, also)
         if self._owner == self.config.name_of(user):
             self._owner = ""
             self._is_forgotten = True

@@ -5,9 +5,10 @@ The functions that make those calls expect a name that valid_user has returned, 
 
 import hashlib
 import json
+from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime
-from urllib.parse import quote
+from urllib.parse import quote, urlencode
 from uuid import UUID
 
 from .remote import RemoteSession
@@ -62,15 +63,17 @@ def end_session(caller: RemoteSession, name: str, listed: UserSession) -> None:
     caller.get_client().call(f"DELETE /v1/sessions/{listed.id}?confirm", name, headers, logout=True)
 
 
-def revoke(caller: RemoteSession, name: str) -> None:
-    """End all sessions of a user.
+def revoke(caller: RemoteSession, name: str, also: Iterable[str] = ()) -> None:
+    """End all sessions of a user, in the caller's application and in those that also names.
 
     The nodes then refuse a login by any request in flight that has read one of those sessions, since it may be a
     thief's. The calling request is exempt: the nodes recognize it by the Klatch-Proof that is sent here. So Ann can
     stay logged in when she changes her password.
     """
     headers = {"Klatch-Application": caller.application, "Klatch-Proof": caller.proof}
-    caller.get_client().call(f"DELETE {_path_of(name)}", name, headers, logout=True)
+    query = urlencode({"also": also if isinstance(also, str) else list(also)}, doseq=True)
+    path = f"{_path_of(name)}?{query}" if query else _path_of(name)
+    caller.get_client().call(f"DELETE {path}", name, headers, logout=True)
     if caller.user == name:
         caller.revoked = True
 

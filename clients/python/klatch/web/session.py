@@ -5,7 +5,7 @@ import re
 import secrets
 import threading
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from http import HTTPStatus
 from typing import Any
 from wsgiref.types import WSGIEnvironment
@@ -181,11 +181,11 @@ class WebSession(BaseSession):
             end_session(self.remote, self.config.name_of(user), listed)
         return True
 
-    def logout_everywhere(self, user: User) -> None:
+    def logout_everywhere(self, user: User, also: Iterable[str]) -> None:
         # If the session cannot be read, still try to log the user out.
         with contextlib.suppress(KlatchError):
             self._get_data()
-        revoke(self.remote, self.config.name_of(user))
+        revoke(self.remote, self.config.name_of(user), also)
         if self.remote.revoked:
             self._log_out()
 

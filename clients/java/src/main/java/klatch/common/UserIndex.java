@@ -1,5 +1,8 @@
 package klatch.common;
 
+import java.net.URLEncoder;
+import java.nio.charset.StandardCharsets;
+import java.util.Collection;
 import java.util.List;
 import java.util.Map;
 import java.util.UUID;
@@ -57,12 +60,16 @@ public final class UserIndex {
      * Ends all of the user's sessions and remember-me cookies.
      *
      * @param proof the Klatch-Proof header of the calling request, or null
+     * @param also the names of other applications in which to end them too
      */
-    public void revoke(String user, String proof) {
+    public void revoke(String user, String proof, Collection<String> also) {
         if (!knowsUsers()) {
             list(user);
         }
-        client.send(new Call("DELETE " + Names.sessionsPath(user) + "?confirm", null)
+        String others = also.stream()
+                .map(name -> "&also=" + URLEncoder.encode(name, StandardCharsets.UTF_8))
+                .collect(Collectors.joining());
+        client.send(new Call("DELETE " + Names.sessionsPath(user) + "?confirm" + others, null)
                         .header("Idempotency-Key", UUID.randomUUID())
                         .header("Klatch-Proof", proof)
                         .affinity(user)

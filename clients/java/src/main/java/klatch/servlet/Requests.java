@@ -4,6 +4,7 @@ import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.Lock;
+import klatch.common.Headers;
 
 /**
  * Finds a request's route, and recognizes streams and downloads. It is not for applications, and may change in any
@@ -44,12 +45,8 @@ public final class Requests {
      * release the session's lock when the headers are sent. Otherwise the user's other pages would wait for the lock.
      */
     public static boolean isStreamOrDownload(HttpServletResponse response) {
-        return hasType(response.getContentType(), "text/event-stream")
-                || hasType(response.getHeader("Content-Disposition"), "attachment");
-    }
-
-    private static boolean hasType(String header, String type) {
-        return header != null && header.split(";", 2)[0].strip().equalsIgnoreCase(type);
+        return Headers.isEventStream(response.getContentType())
+                || Headers.hasType(response.getHeader("Content-Disposition"), "attachment");
     }
 
     /**

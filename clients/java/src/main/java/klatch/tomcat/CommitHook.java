@@ -25,6 +25,8 @@ final class CommitHook implements ActionHook, OutputBuffer {
      */
     private static final long DISCARD_NANOS = TimeUnit.SECONDS.toNanos(1);
 
+    private static final String SESSION_ENDED = "The session has ended";
+
     private final Fields fields;
     private final Response response;
     private final Runnable action;
@@ -37,6 +39,7 @@ final class CommitHook implements ActionHook, OutputBuffer {
     private final ActionHook hook;
     private final OutputBuffer buffer;
     private volatile Long replacedAt;
+    private volatile boolean disconnected;
 
     /** The private fields of Tomcat that the hook replaces. */
     static final class Fields {
@@ -100,6 +103,14 @@ final class CommitHook implements ActionHook, OutputBuffer {
         }
     }
 
+    /** Closes the connection, and makes the application's next write fail. Any thread may call it. */
+    void disconnect() {
+        if (!stale.getAsBoolean()) {
+            disconnected = true;
+            hook.action(ActionCode.CLOSE_NOW, new IOException(SESSION_ENDED));
+        }
+    }
+
     boolean hasReplacedBody() {
         return replacedAt != null;
     }
@@ -119,6 +130,9 @@ final class CommitHook implements ActionHook, OutputBuffer {
         // that method here, to save the session first.
         if (!response.isCommitted()) {
             action(ActionCode.COMMIT, response);
+        }
+        if (disconnected && !stale.getAsBoolean()) {
+            throw new IOException(SESSION_ENDED);
         }
         if (!hasReplacedBody() || stale.getAsBoolean()) {
             return buffer.doWrite(chunk);

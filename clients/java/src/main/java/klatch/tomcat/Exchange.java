@@ -20,6 +20,7 @@ import klatch.client.KlatchException;
 import klatch.client.Reply;
 import klatch.client.Snapshot;
 import klatch.client.TraceContext;
+import klatch.common.Headers;
 import klatch.common.Key;
 import klatch.common.Revision;
 import klatch.servlet.RememberedDevice;
@@ -75,6 +76,7 @@ final class Exchange extends WebRequest implements AsyncListener {
     private volatile KlatchException failure;
     private volatile AsyncContext async;
     private volatile Future<?> watchdog;
+    private volatile EventStream stream;
     private volatile TraceContext trace = TraceContext.NONE;
 
     Exchange(KlatchManager manager, Request request, Response response) {
@@ -453,6 +455,7 @@ final class Exchange extends WebRequest implements AsyncListener {
         save(false);
         if (failure == null) {
             endTurn();
+            watchIfEventStream();
         } else {
             // The turn lasts until the request ends, which discards its changes to the shared objects.
             blocks.whenIdle(this::abandonLock);
@@ -464,6 +467,18 @@ final class Exchange extends WebRequest implements AsyncListener {
             hook.replaceBody(beginFailurePage());
         } else if (stored != null && stored.remote.hasLock() && Requests.isStreamOrDownload(response)) {
             blocks.whenIdle(this::unlockStream);
+        }
+    }
+
+    private void watchIfEventStream() {
+        if (stream == null && !storedUser().isEmpty() && Headers.isEventStream(response.getContentType())) {
+            stream = EventStream.watch(this, stored.session, storedUser(), hook);
+        }
+    }
+
+    private void stopWatching() {
+        if (stream != null) {
+            stream.finish();
         }
     }
 
@@ -602,6 +617,7 @@ final class Exchange extends WebRequest implements AsyncListener {
     private void closeIfRecycled() {
         if (isRecycled()) {
             watchdog.cancel(false);
+            stopWatching();
             if (!finished.getAndSet(true) && stored != null) {
                 closed = true;
                 blocks.whenIdle(() -> closeSession(true));
@@ -621,6 +637,7 @@ final class Exchange extends WebRequest implements AsyncListener {
         if (watchdog != null) {
             watchdog.cancel(false);
         }
+        stopWatching();
         hook.remove();
         try {
             save(!blocks.isRunning());

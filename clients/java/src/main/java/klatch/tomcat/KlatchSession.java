@@ -15,6 +15,7 @@ import java.util.Queue;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.CopyOnWriteArraySet;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.Lock;
 import java.util.concurrent.locks.ReentrantLock;
@@ -57,6 +58,8 @@ final class KlatchSession extends StandardSession {
     final Views views;
     /** The IDs under which Tomcat has registered this session's WebSockets. */
     final Set<String> socketIds = ConcurrentHashMap.newKeySet();
+    /** The responses of server-sent events that are in flight for this session's user. */
+    final Set<EventStream> streams = new CopyOnWriteArraySet<>();
     /**
      * The listener that Tomcat puts in the attribute {@link WebSockets#ATTRIBUTE} to close the session's WebSockets, or
      * null. It is never saved, so each server has its own.

@@ -19,6 +19,7 @@ import klatch.client.Reply;
 import klatch.common.Key;
 import klatch.common.ListenerQueue;
 import klatch.common.Revision;
+import klatch.session.UserChecks;
 import org.apache.catalina.Context;
 
 /**
@@ -50,6 +51,7 @@ final class Listeners {
     volatile String headStart = "15s";
 
     private final KlatchManager manager;
+    private final UserChecks userChecks = new UserChecks();
     private volatile boolean subscribed;
     private long lastPoll = System.nanoTime() - QUIET_NANOS;
     /**
@@ -127,7 +129,11 @@ final class Listeners {
 
     void checkWebSockets() {
         try {
-            check(manager.cache.select(session -> !session.socketIds.isEmpty()));
+            check(manager.cache.select(session -> !session.socketIds.isEmpty() || !session.streams.isEmpty()));
+            EventStream.endLoggedOut(
+                    manager.cache.select(session -> !session.streams.isEmpty()), userChecks, manager.engine);
+        } catch (KlatchException e) {
+            manager.engine.report(e);
         } catch (RuntimeException | Error e) {
             // Log the error instead of throwing it. After an exception, the executor would silently stop running this
             // periodic check.
@@ -216,7 +222,7 @@ final class Listeners {
      * Returns the sessions by their hashed ID, as klatch knows them. A session is left out if its creation or its
      * change of ID has not been saved yet.
      */
-    private static Map<String, KlatchSession> byId(Collection<KlatchSession> sessions) {
+    static Map<String, KlatchSession> byId(Collection<KlatchSession> sessions) {
         var byId = new HashMap<String, KlatchSession>();
         for (KlatchSession session : sessions) {
             State state = session.views.state;

@@ -3,6 +3,7 @@ package klatch.tomcat;
 import jakarta.servlet.ServletContext;
 import java.time.Instant;
 import java.util.ArrayList;
+import java.util.Collection;
 import java.util.List;
 import java.util.Map;
 import klatch.client.KlatchException;
@@ -74,7 +75,12 @@ public final class UserSessions {
      * same request.
      */
     public void endAll(String user) {
-        index().revoke(user, Exchange.currentProof());
+        endAll(user, List.of());
+    }
+
+    /** Like {@link #endAll(String)}, but also in the applications with the given names. */
+    public void endAll(String user, Collection<String> also) {
+        index().revoke(user, Exchange.currentProof(), also);
     }
 
     private UserIndex index() {

@@ -47,7 +47,9 @@ final class WebSockets {
         return listener.getClass().getName().equals(LISTENER);
     }
 
+    /** Closes the session's WebSockets, and ends its event streams. */
     static void close(KlatchSession session) {
+        session.streams.forEach(EventStream::end);
         var attribute = (HttpSessionBindingListener) session.socketCloser.get();
         if (attribute != null) {
             attribute.valueUnbound(new HttpSessionBindingEvent(session.getSession(), ATTRIBUTE, attribute));

@@ -7,8 +7,14 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import jakarta.servlet.http.HttpServletRequest;
+import jakarta.servlet.http.HttpServletResponse;
 import jakarta.servlet.http.HttpSession;
 import java.io.IOException;
+import java.io.InputStream;
+import java.io.OutputStream;
+import java.io.PrintWriter;
+import java.io.StringWriter;
+import java.net.HttpURLConnection;
 import java.net.URI;
 import java.net.http.HttpClient;
 import java.net.http.WebSocket;
@@ -21,6 +27,9 @@ import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
 import java.util.stream.Collectors;
+import klatch.client.Call;
+import klatch.client.Client;
+import klatch.client.KlatchException;
 import klatch.spring.session.KlatchHttpSessionConfiguration;
 import klatch.spring.session.KlatchSessionRepository;
 import klatch.spring.session.ReactiveKlatchSessionRepository;
@@ -53,10 +62,12 @@ import org.springframework.web.reactive.handler.SimpleUrlHandlerMapping;
 import org.springframework.web.reactive.socket.WebSocketHandler;
 import org.springframework.web.server.ServerWebExchange;
 import org.springframework.web.server.WebSession;
+import org.springframework.web.servlet.mvc.method.annotation.SseEmitter;
 import org.springframework.web.socket.config.annotation.EnableWebSocket;
 import org.springframework.web.socket.config.annotation.WebSocketConfigurer;
 import org.springframework.web.socket.config.annotation.WebSocketHandlerRegistry;
 import org.springframework.web.socket.handler.TextWebSocketHandler;
+import reactor.core.publisher.Flux;
 import reactor.core.publisher.Mono;
 
 /** Logins and logouts with Spring Security and its CSRF check, on each integration and on the stock sessions. */
@@ -103,6 +114,30 @@ class SpringSessionLogoutsTest extends ClusterFixture {
             return session.getId();
         }
 
+        @GetMapping("/forget")
+        void forget(HttpSession session) {
+            session.setAttribute("cart", "tea");
+            session.removeAttribute("SPRING_SECURITY_CONTEXT");
+        }
+
+        @GetMapping("/events")
+        SseEmitter events(HttpSession session) throws IOException {
+            var emitter = new SseEmitter(0L);
+            emitter.send(session.getId());
+            return emitter;
+        }
+
+        @GetMapping("/blocking-events")
+        void blockingEvents(HttpSession session, HttpServletResponse response) throws Exception {
+            String event = "data:" + session.getId() + "\n\n";
+            response.setContentType("text/event-stream");
+            PrintWriter writer = response.getWriter();
+            do {
+                writer.print(event);
+                Thread.sleep(50);
+            } while (!writer.checkError());
+        }
+
         @RequestMapping("/rotate")
         void rotate(HttpServletRequest request) {
             request.getSession();
@@ -141,6 +176,17 @@ class SpringSessionLogoutsTest extends ClusterFixture {
         @GetMapping("/id")
         String id(WebSession session) {
             return session.getId();
+        }
+
+        @GetMapping("/forget")
+        void forget(WebSession session) {
+            session.getAttributes().put("cart", "tea");
+            session.getAttributes().remove("SPRING_SECURITY_CONTEXT");
+        }
+
+        @GetMapping(path = "/events", produces = "text/event-stream")
+        Flux<String> events(WebSession session) {
+            return Flux.just(session.getId()).concatWith(Flux.never());
         }
 
         @RequestMapping("/rotate")
@@ -300,6 +346,28 @@ class SpringSessionLogoutsTest extends ClusterFixture {
         assertEquals(user, shop.get(browser, "/user"));
     }
 
+    @ParameterizedTest
+    @ValueSource(strings = {MANAGER, SERVLETS, WEBFLUX})
+    void logoutReachesTheApplicationsThatItNames(String integration) throws Exception {
+        use(SERVLETS, "spring.application.name=wiki; ü");
+        Boot wiki = server;
+        Browser reader = logIn(new Browser());
+        use(integration);
+        logIn(browser);
+
+        List<String> also = List.of("shop", "wiki; ü");
+        switch (integration) {
+            case MANAGER -> server.beans.getBean(UserSessions.class).endAll(user, also);
+            case SERVLETS -> server.beans.getBean(KlatchSessionRepository.class).deleteByPrincipalName(user, also);
+            default ->
+                server.beans
+                        .getBean(ReactiveKlatchSessionRepository.class)
+                        .deleteByPrincipalName(user, also)
+                        .block();
+        }
+        assertEquals(List.of(NOBODY, NOBODY), List.of(server.get(browser, "/user"), wiki.get(reader, "/user")));
+    }
+
     private CompletableFuture<Integer> openSocket(Browser device, String path) throws Exception {
         var closed = new CompletableFuture<Integer>();
         HttpClient.newHttpClient()
@@ -336,6 +404,65 @@ class SpringSessionLogoutsTest extends ClusterFixture {
         assertFalse(staying.stream().anyMatch(CompletableFuture::isDone));
     }
 
+    /** Opens a stream of server-sent events, and returns a future that completes when the stream has ended. */
+    private CompletableFuture<?> openEvents(Browser device, String path) throws IOException {
+        var connection =
+                (HttpURLConnection) URI.create(server.url + path).toURL().openConnection();
+        connection.setRequestProperty(
+                "Cookie",
+                device.cookies.entrySet().stream().map(Object::toString).collect(Collectors.joining("; ")));
+        InputStream events = connection.getInputStream();
+        assertEquals('d', events.read());
+        var ended = new CompletableFuture<>();
+        var reader = new Thread(() -> {
+            try (events) {
+                ended.complete(events.transferTo(OutputStream.nullOutputStream()));
+            } catch (IOException e) {
+                ended.complete(e);
+            }
+        });
+        reader.setDaemon(true);
+        reader.start();
+        return ended;
+    }
+
+    @Test
+    void logoutEndsOnlyTheEventStreamsOfItsSession() throws Exception {
+        var ending = new ArrayList<CompletableFuture<?>>();
+        var staying = new ArrayList<CompletableFuture<?>>();
+        for (String integration : List.of(MANAGER, SERVLETS, WEBFLUX)) {
+            use(integration);
+            Browser laptop = logIn(new Browser());
+            Browser phone = logIn(new Browser());
+            for (String path :
+                    WEBFLUX.equals(integration) ? List.of("/events") : List.of("/events", "/blocking-events")) {
+                staying.add(openEvents(laptop, path));
+                ending.add(openEvents(phone, path));
+            }
+            assertEquals(302, server.send(fillInForm(phone), "POST", "/logout").status());
+        }
+        CompletableFuture.allOf(ending.toArray(CompletableFuture[]::new)).get();
+        assertFalse(staying.stream().anyMatch(CompletableFuture::isDone));
+        api("DELETE", "/v1/users/" + user + "/sessions");
+        CompletableFuture.allOf(staying.toArray(CompletableFuture[]::new)).get();
+    }
+
+    @Test
+    void logoutThatKeepsTheSessionEndsItsStreamsAndSockets() throws Exception {
+        var ending = new ArrayList<CompletableFuture<?>>();
+        for (String integration : List.of(MANAGER, SERVLETS, WEBFLUX)) {
+            use(integration);
+            Browser phone = logIn(new Browser());
+            ending.add(openEvents(phone, "/events"));
+            if (!MANAGER.equals(integration)) {
+                ending.add(openSocket(phone, "/socket"));
+            }
+            server.get(phone, "/forget");
+            assertEquals(NOBODY, server.get(phone, "/user"));
+        }
+        CompletableFuture.allOf(ending.toArray(CompletableFuture[]::new)).get();
+    }
+
     private static AnnotationConfigApplicationContext jobWithoutSecurity(String userAttribute) {
         var job = new AnnotationConfigApplicationContext();
         job.setClassLoader(new UnknownUsersTest.WithoutSecurity());
@@ -345,6 +472,18 @@ class SpringSessionLogoutsTest extends ClusterFixture {
         job.register(KlatchHttpSessionConfiguration.class);
         job.refresh();
         return job;
+    }
+
+    @Test
+    void urlThatEndsInV1IsNamedAsTheCause() {
+        try (Client client = client(node + "/v1", 5)) {
+            var e = assertThrows(
+                    KlatchException.class,
+                    () -> client.send(new Call("GET /v1/members", null)).orThrow());
+            var trace = new StringWriter();
+            e.printStackTrace(new PrintWriter(trace));
+            assertTrue(trace.toString().contains("must not end in /v1"), trace.toString());
+        }
     }
 
     @Test

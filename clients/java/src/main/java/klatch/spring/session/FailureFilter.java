@@ -92,7 +92,14 @@ final class FailureFilter implements WebFilter, Ordered {
 
         @Override
         public Mono<Void> writeWith(Publisher<? extends DataBuffer> body) {
-            return visit.failure == null ? super.writeWith(body) : Mono.error(visit.failure);
+            return visit.failure == null
+                    ? ReactiveStream.write(this, visit, body, super::writeWith)
+                    : Mono.error(visit.failure);
+        }
+
+        @Override
+        public Mono<Void> writeAndFlushWith(Publisher<? extends Publisher<? extends DataBuffer>> body) {
+            return ReactiveStream.write(this, visit, body, super::writeAndFlushWith);
         }
 
         @Override

@@ -29,7 +29,6 @@ import org.springframework.util.ClassUtils;
 @Import({
     Compatibility.class,
     Sessions.class,
-    WebSockets.class,
     ServletListeners.class,
     Registries.Servlets.class,
     Registries.OidcServlets.class,
@@ -57,8 +56,8 @@ public class KlatchHttpSessionConfiguration {
 
     @Bean
     @Conditional(HasWebSockets.class)
-    static BeanPostProcessor klatchServletSockets(ObjectProvider<WebSockets> sockets) {
-        return new ServletSockets(sockets);
+    static BeanPostProcessor klatchServletSockets(ObjectProvider<Sessions> sessions) {
+        return new ServletSockets(sessions);
     }
 
     /**

@@ -1,6 +1,7 @@
 package klatch.spring.session;
 
 import java.util.Collection;
+import java.util.List;
 import java.util.Map;
 import klatch.client.KlatchException;
 import org.springframework.session.FindByIndexNameSessionRepository;
@@ -72,8 +73,13 @@ public class KlatchSessionRepository implements FindByIndexNameSessionRepository
      * @throws IllegalStateException if klatch has no way to tell whose sessions the application has
      */
     public void deleteByPrincipalName(String user) {
+        deleteByPrincipalName(user, List.of());
+    }
+
+    /** Like {@link #deleteByPrincipalName(String)}, but also in the applications with the given names. */
+    public void deleteByPrincipalName(String user, Collection<String> also) {
         Visit caller = sessions.current.get();
-        sessions.userIndex.revoke(user, caller == null ? null : caller.credentials.proof);
+        sessions.userIndex.revoke(user, caller == null ? null : caller.credentials.proof, also);
     }
 
     /**

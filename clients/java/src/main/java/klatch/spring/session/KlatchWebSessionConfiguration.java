@@ -19,7 +19,6 @@ import org.springframework.web.server.session.WebSessionIdResolver;
     Compatibility.class,
     Sessions.class,
     Workers.class,
-    WebSockets.class,
     ReactiveSockets.class,
     FailureFilter.class,
     Registries.WebFlux.class,

@@ -50,6 +50,14 @@ public class ReactiveKlatchSessionRepository
         return forCaller(caller -> sessions.findByIndex(indexName, indexValue, caller));
     }
 
+    /** Ends all of a user's sessions, in this application and in those with the given names. */
+    public Mono<Void> deleteByPrincipalName(String user, Collection<String> also) {
+        return forCaller(caller -> {
+            sessions.userIndex.revoke(user, caller == null ? null : caller.credentials.proof, also);
+            return null;
+        });
+    }
+
     /** Copies sessions from a reactive repository, as {@link KlatchSessionRepository#importFrom} describes. */
     public Mono<Integer> importFrom(ReactiveSessionRepository<?> source, Collection<String> ids) {
         return workers.call(

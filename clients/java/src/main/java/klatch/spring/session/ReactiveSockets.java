@@ -20,10 +20,10 @@ import reactor.core.publisher.Mono;
  * WebFlux's WebSocketHandlerAdapter, and the WebSocketService of Spring Cloud Gateway.
  */
 final class ReactiveSockets implements BeanPostProcessor {
-    private final ObjectProvider<WebSockets> sockets;
+    private final ObjectProvider<Sessions> sessions;
 
-    ReactiveSockets(ObjectProvider<WebSockets> sockets) {
-        this.sockets = sockets;
+    ReactiveSockets(ObjectProvider<Sessions> sessions) {
+        this.sessions = sessions;
     }
 
     @Override
@@ -65,9 +65,9 @@ final class ReactiveSockets implements BeanPostProcessor {
         public Mono<Void> handle(WebSocketSession opened) {
             WebSockets.Socket socket = () -> opened.close(CloseStatus.POLICY_VIOLATION)
                     .subscribe(null, e -> Sessions.log(Level.DEBUG, "klatch: cannot close a WebSocket", e));
-            sockets.getObject().add(socket, visit == null ? null : visit.session, null);
+            sessions.getObject().sockets.add(socket, visit == null ? null : visit.session, null);
             return Mono.defer(() -> handler.handle(opened))
-                    .doFinally(signal -> sockets.getObject().remove(socket));
+                    .doFinally(signal -> sessions.getObject().sockets.remove(socket));
         }
     }
 }

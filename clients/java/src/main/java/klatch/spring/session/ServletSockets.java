@@ -20,10 +20,10 @@ import org.springframework.web.socket.sockjs.support.SockJsHttpRequestHandler;
  * beans.
  */
 final class ServletSockets implements BeanPostProcessor {
-    private final ObjectProvider<WebSockets> sockets;
+    private final ObjectProvider<Sessions> sessions;
 
-    ServletSockets(ObjectProvider<WebSockets> sockets) {
-        this.sockets = sockets;
+    ServletSockets(ObjectProvider<Sessions> sessions) {
+        this.sessions = sessions;
     }
 
     @Override
@@ -74,7 +74,7 @@ final class ServletSockets implements BeanPostProcessor {
         @Override
         public void afterConnectionEstablished(WebSocketSession opened) throws Exception {
             socket = () -> opened.close(CloseStatus.POLICY_VIOLATION);
-            sockets.getObject().add(socket, visit == null ? null : visit.session, opened.getPrincipal());
+            sessions.getObject().sockets.add(socket, visit == null ? null : visit.session, opened.getPrincipal());
             visit = null;
             super.afterConnectionEstablished(opened);
         }
@@ -82,7 +82,7 @@ final class ServletSockets implements BeanPostProcessor {
         @Override
         public void afterConnectionClosed(WebSocketSession closed, CloseStatus status) throws Exception {
             if (socket != null) {
-                sockets.getObject().remove(socket);
+                sessions.getObject().sockets.remove(socket);
             }
             super.afterConnectionClosed(closed, status);
         }

@@ -17,6 +17,7 @@ import java.util.stream.Stream;
 import klatch.client.KlatchException;
 import klatch.client.Reply;
 import klatch.client.Snapshot;
+import klatch.common.Headers;
 import klatch.servlet.RememberedDevice;
 import klatch.servlet.Requests;
 import klatch.servlet.SessionLock;
@@ -56,7 +57,10 @@ final class ServletVisit extends Visit
     /** Whether a dispatch is ending while its request goes on asynchronously, so that Spring's save is not the last. */
     private volatile boolean suspending;
 
-    private volatile boolean listening;
+    /** The request's context, once it has become asynchronous. */
+    private volatile AsyncContext async;
+
+    private volatile ServletStream stream;
     private volatile boolean responded;
     private volatile String sentVersion;
     private volatile ServletWrappers.WriteAware wrapper;
@@ -89,8 +93,8 @@ final class ServletVisit extends Visit
         }
         chain.doFilter(
                 new ServletWrappers.Request(springRequest, this), new ServletWrappers.Response(springResponse, this));
-        suspending = listening && request.isAsyncStarted();
-        finishing |= !listening && !request.isAsyncStarted();
+        suspending = async != null && request.isAsyncStarted();
+        finishing |= async == null && !request.isAsyncStarted();
     }
 
     /**
@@ -139,6 +143,9 @@ final class ServletVisit extends Visit
             expireSession(request, response);
         }
         sendVersion();
+        if (eventStream() != null && !closed) {
+            sessions.sockets.add(stream, own, null);
+        }
     }
 
     private void linkRememberCookie(KlatchSession own) {
@@ -239,15 +246,27 @@ final class ServletVisit extends Visit
     }
 
     /** Listens for the end of an asynchronous request, to save its last changes and release the session's lock. */
-    AsyncContext follow(AsyncContext async) {
-        listening = true;
-        async.addListener(this);
-        return async;
+    AsyncContext follow(AsyncContext context) {
+        async = context;
+        context.addListener(this);
+        return context;
+    }
+
+    /** Returns null unless the response consists of server-sent events. */
+    ServletStream eventStream() {
+        if (stream == null && !closed && Headers.isEventStream(response.getContentType())) {
+            synchronized (this) {
+                if (stream == null) {
+                    stream = new ServletStream(sessions.sockets, () -> async);
+                }
+            }
+        }
+        return stream;
     }
 
     void afterDispatch() {
         suspending = false;
-        if (!listening) {
+        if (async == null) {
             close();
         }
     }
@@ -258,6 +277,9 @@ final class ServletVisit extends Visit
             device.warnIfUnlinked();
         }
         closed = true;
+        if (stream != null) {
+            stream.finish();
+        }
         finishing = true;
         unlockIfFinished();
     }

@@ -137,19 +137,25 @@ final class ServletWrappers {
         @Override
         public void flushBuffer() throws IOException {
             visit.throwIfFailed();
+            ServletStream stream = visit.eventStream();
+            if (stream != null) {
+                stream.throwIfEnded();
+            }
             super.flushBuffer();
         }
 
         @Override
         public ServletOutputStream getOutputStream() throws IOException {
             visit.throwIfFailed();
-            return super.getOutputStream();
+            ServletStream stream = visit.eventStream();
+            return stream == null ? super.getOutputStream() : stream.guard(super.getOutputStream());
         }
 
         @Override
         public PrintWriter getWriter() throws IOException {
             visit.throwIfFailed();
-            return super.getWriter();
+            ServletStream stream = visit.eventStream();
+            return stream == null ? super.getWriter() : stream.guard(super.getWriter());
         }
     }
 

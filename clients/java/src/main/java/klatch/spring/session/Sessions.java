@@ -62,6 +62,7 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
     final Client client;
     final Engine engine;
     final Events events;
+    final WebSockets sockets;
     final OidcLogins oidcLogins;
     final ScheduledThreadPoolExecutor timers = new ScheduledThreadPoolExecutor(TIMER_THREADS, threads("klatch-timer-"));
     /**
@@ -99,6 +100,7 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
         engine = new Engine(() -> client, Sessions::log, warnings, timers, "spring-" + Key.hash(application));
         events = new Events(this, (AbstractApplicationContext) context);
         oidcLogins = new OidcLogins(this);
+        sockets = new WebSockets(this);
     }
 
     /**

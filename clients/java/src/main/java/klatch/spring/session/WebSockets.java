@@ -9,27 +9,44 @@ import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.TimeUnit;
+import java.util.function.Predicate;
+import java.util.stream.Collectors;
 import klatch.client.KlatchException;
 import klatch.common.ListenerQueue;
+import klatch.session.UserChecks;
 
 /**
- * Closes a user's WebSockets when their session ends. {@link ServletSockets} and {@link ReactiveSockets} report the
- * sockets. Spring itself closes a socket only if the socket's server receives an event with the session's ID. But
- * klatch publishes each event on only one server, and the event often has only a hash of the ID. So each server
- * regularly asks the cluster which of its sockets' sessions are gone.
+ * Closes a user's WebSockets and event streams when their session ends, or loses that user. {@link ServletSockets},
+ * {@link ReactiveSockets}, {@link ServletStream} and {@link ReactiveStream} report them. Spring itself closes a socket
+ * only if the socket's server receives an event with the session's ID. But klatch publishes each event on only one
+ * server, and the event often has only a hash of the ID. So each server regularly asks the cluster which of its
+ * sockets' sessions are gone.
  */
 final class WebSockets {
     private static final int CHECK_SECONDS = 5;
 
-    /** An open WebSocket. */
+    /** An open WebSocket, or a stream of server-sent events. */
     interface Socket {
         void close() throws IOException;
     }
 
     private final Sessions sessions;
 
-    /** For each socket, the {@linkplain klatch.common.Key#id hash} by which the cluster knows its HTTP session. */
-    private final Map<Socket, String> sockets = new ConcurrentHashMap<>();
+    private final UserChecks userChecks = new UserChecks();
+    private final Map<Socket, Login> sockets = new ConcurrentHashMap<>();
+
+    /** The session on which a socket depends. */
+    private static final class Login {
+        /** The {@linkplain klatch.common.Key#id hash} by which the cluster knows the session. */
+        final String id;
+        /** The session's user, which is empty if only the handshake has one. */
+        final String user;
+
+        Login(KlatchSession session) {
+            id = session.key.id();
+            user = session.stored.user();
+        }
+    }
 
     WebSockets(Sessions sessions) {
         this.sessions = sessions;
@@ -46,7 +63,7 @@ final class WebSockets {
         if (session != null
                 && session.stored.key != null
                 && (principal != null || !session.stored.user().isEmpty())) {
-            sockets.put(socket, session.key.id());
+            sockets.put(socket, new Login(session));
         }
     }
 
@@ -56,7 +73,8 @@ final class WebSockets {
 
     private void check() {
         try {
-            List<String> hashes = List.copyOf(Set.copyOf(sockets.values()));
+            List<String> hashes =
+                    sockets.values().stream().map(login -> login.id).distinct().collect(Collectors.toList());
 
             // Ask the node which of these sessions have ended. The call for that, "claim", reports an ended session in
             // one of two ways. If the session's event is still due, claim publishes it, and the next check finds the
@@ -67,15 +85,28 @@ final class WebSockets {
                 gone.addAll((List<?>)
                         sessions.events.claim(Map.of("sessions", batch)).get("gone"));
             }
-            sockets.keySet().stream()
-                    .filter(socket -> gone.contains(sockets.get(socket)))
-                    .forEach(WebSockets::close);
+            closeIf(login -> gone.contains(login.id));
+
+            Set<String> withUser = sockets.values().stream()
+                    .filter(login -> !login.user.isEmpty())
+                    .map(login -> login.id)
+                    .collect(Collectors.toSet());
+            Map<String, String> users = userChecks.readSome(sessions.engine, withUser);
+            closeIf(login -> !login.user.isEmpty() && !login.user.equals(users.getOrDefault(login.id, login.user)));
         } catch (KlatchException e) {
             sessions.engine.report(e);
         } catch (RuntimeException e) {
             // The executor never runs a periodic task again after it has thrown, and logs nothing.
             Sessions.log(Level.ERROR, "klatch: cannot check the sessions of WebSockets", e);
         }
+    }
+
+    private void closeIf(Predicate<Login> hasEnded) {
+        sockets.forEach((socket, login) -> {
+            if (hasEnded.test(login)) {
+                close(socket);
+            }
+        });
     }
 
     private static void close(Socket socket) {
