@@ -86,13 +86,12 @@ app.post("/cart/add", changeCart(1));
 app.post("/cart/remove", changeCart(-1));
 
 // Logs in anyone with any name. A real shop must check a password here.
-app.post("/login", async (req, res) => {
+app.post("/login", (req, res) => {
   const user = String(req.body?.user ?? "").trim();
   if (!user || user.length > 64) return res.status(400).send("A name has 1 to 64 characters.");
-  const { cart } = req.session;
-  // Without a new ID, whoever knows the earlier cookie would be logged in too.
-  await promisify(req.session.regenerate).call(req.session);
-  Object.assign(req.session, { user, cart });
+  // The middleware gives the session a new ID, or whoever knows the earlier cookie would be logged in too. Unlike
+  // regenerate, that keeps the cart after a double click.
+  req.session.user = user;
   res.redirect("/");
 });
 

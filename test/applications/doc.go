@@ -20,6 +20,7 @@
 //	PUT    /locked/…                      does the same as without the prefix, and is configured to lock the session
 //	PUT    /block/…                       does the same in a locked block; only in Flask and FastAPI
 //	POST   /login                         takes a form with a username from 1 to 999, and the password "secret"
+//	POST   /login-in-place                does the same without regenerate; only in Express
 //	POST   /logout                        logs out
 //	POST   /renew[?flush=1]               logs in again as the user that it has read, with flush in a new session
 //	any    /remote?id=ID&status=N         runs the test's commands on the session, also below /locked; see below

@@ -27,13 +27,24 @@ func testShopClicks(t *testing.T, s *site) {
 	t.Cleanup(stop)
 	check(t, chromedp.Do(chromium))
 
+	// Tomcat's and Django's logins ask for a new ID themselves. As on their own stores, a login with the old ID then
+	// starts with an empty session.
+	repeatKeepsCart := s.application.Name == "express"
+
 	for _, together := range []bool{false, true} {
 		t.Run(fmt.Sprint("DoubleClicks/together=", together), func(t *testing.T) {
 			v := s.shopVisit(chromium, t)
 			v.doubleClick("#login button", "/login", together)
-			v.wantShop(v.user)
+			v.wantLogin(repeatKeepsCart)
 			v.doubleClick("#logout", "/logout", together)
 			v.wantShop("")
+		})
+	}
+	for _, lost := range []string{"first", "second", "neither"} {
+		t.Run("DoubleFetch/lost="+lost, func(t *testing.T) {
+			v := s.shopVisit(chromium, t)
+			v.doubleFetch(lost)
+			v.wantLogin(repeatKeepsCart || lost != "first")
 		})
 	}
 	t.Run("LostResponse", func(t *testing.T) {
@@ -48,7 +59,7 @@ func testShopClicks(t *testing.T, s *site) {
 		v.wantShop("")
 		v.typeName()
 		v.run(`document.querySelector("#login button").click()`)
-		v.wantShop(v.user)
+		v.wantLogin(repeatKeepsCart)
 	})
 	t.Run("PageBesideLogin", func(t *testing.T) {
 		v := s.shopVisit(chromium, t)
@@ -166,6 +177,41 @@ func (v *shopVisit) doubleClick(button, path string, together bool) {
 	}`, button))
 }
 
+// doubleFetch sends the login form twice with fetch, and then reloads the page. Both requests have the guest's cookie,
+// and reach the servers in turn. The browser gets the second response first, and not the one that lost names.
+func (v *shopVisit) doubleFetch(lost string) {
+	respond := func(w http.ResponseWriter, which string, response *httptest.ResponseRecorder) {
+		if response.Code != http.StatusFound {
+			v.t.Errorf("the %s login got status %d, want a redirect", which, response.Code)
+		}
+		if which == lost {
+			http.Error(w, "The response was lost.", http.StatusGatewayTimeout)
+			return
+		}
+		w.Header()["Set-Cookie"] = response.Header()["Set-Cookie"]
+	}
+	v.divert("/login", func(w http.ResponseWriter, r *http.Request) {
+		first := httptest.NewRecorder()
+		v.forward(first, r)
+		received := make(chan struct{})
+		v.divert("/login", func(w http.ResponseWriter, r *http.Request) {
+			second := httptest.NewRecorder()
+			v.forward(second, r)
+			v.divert("/received", func(http.ResponseWriter, *http.Request) { close(received) })
+			respond(w, "second", second)
+		})
+		v.signals <- struct{}{}
+		<-received
+		respond(w, "first", first)
+	})
+	v.run(`{
+		const body = new URLSearchParams(new FormData(document.querySelector("#login")))
+		const login = () => fetch("/login", {method: "POST", body})
+		const second = fetch("/signal").then(login).then(() => fetch("/received"))
+		void Promise.all([login(), second]).then(() => location.reload())
+	}`)
+}
+
 func (v *shopVisit) run(script string) {
 	v.t.Helper()
 	_, err := chromedp.Run(v.tab, chromedp.Evaluate[chromedp.Void](script))
@@ -176,7 +222,7 @@ func (v *shopVisit) typeName() {
 	v.run(fmt.Sprintf(`document.querySelector("#login [name=user]").value = %q`, v.user))
 }
 
-type shopPage struct{ Server, User, Text string }
+type shopPage struct{ Server, User, Cart, Text string }
 
 // nextPage waits for a page that it has not returned yet.
 func (v *shopVisit) nextPage() (p shopPage) {
@@ -186,16 +232,25 @@ func (v *shopVisit) nextPage() (p shopPage) {
 			if (document.readyState != "complete" || window.wasRead) throw Error("the next page has not loaded")
 			window.wasRead = true
 			const text = selector => document.querySelector(selector)?.innerText.trim() ?? "";
-			({Server: text("#server"), User: text("#user"), Text: text("body")})
+			({Server: text("#server"), User: text("#user"), Cart: text("#cart-count"), Text: text("body")})
 		}`))
 		return err
 	})
 	return p
 }
 
-func (v *shopVisit) wantShop(user string) {
+func (v *shopVisit) wantShop(user string) shopPage {
 	v.t.Helper()
-	if p := v.nextPage(); p.Server == "" || p.User != user {
+	p := v.nextPage()
+	if p.Server == "" || p.User != user {
 		v.t.Fatalf("got %+v, want the shop with the user %q", p, user)
+	}
+	return p
+}
+
+func (v *shopVisit) wantLogin(withCart bool) {
+	v.t.Helper()
+	if p := v.wantShop(v.user); withCart && p.Cart != "1" {
+		v.t.Errorf("got %q items in the cart, want 1", p.Cart)
 	}
 }

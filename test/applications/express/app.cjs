@@ -141,6 +141,10 @@ app.all("{/locked}/remote{/*route}", async (req, res) => {
 app.post("/login", express.urlencoded(), passport.authenticate("local", { keepSessionInfo: true }), (req, res) => {
   res.end();
 });
+app.post("/login-in-place", express.urlencoded(), (req, res) => {
+  req.session.passport = { user: req.body.username };
+  res.end();
+});
 app.post("/renew", async (req, res) => {
   const { query, user } = req;
   if (query.gate) await passGate(query.gate);
