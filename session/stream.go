@@ -26,8 +26,8 @@ func (w *responseWriter) watchStream() {
 	}
 }
 
-// endStream makes the handler's writes fail with ErrGone. It also lets the connection's deadlines pass, which interrupts
-// a blocked write, and makes net/http cancel the request's context.
+// endStream makes the handler's writes fail with ErrGone. It also lets the connection's deadlines pass, which
+// interrupts a blocked write, and makes net/http cancel the request's context.
 func (w *responseWriter) endStream() {
 	w.mu.Lock()
 	if !w.released { // afterwards, the connection may be serving another request

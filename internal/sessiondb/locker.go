@@ -145,7 +145,8 @@ func (k Locker) lockedView(
 ) (_ *Session, err error) {
 	if locked.Value.Key.ID != id { // the request was forwarded, or a write has followed a rotation
 		origin := rules.ParseOrigin(opts.Proof).ID
-		if locked, err = k.sessions.fetchFor(ctx, k.application, k.key(id), origin, k.sessions.want(Latest)); err != nil {
+		locked, err = k.sessions.fetchFor(ctx, k.application, k.key(id), origin, k.sessions.want(Latest))
+		if err != nil {
 			return nil, err
 		}
 		if locked.Value.IsTombstone() {

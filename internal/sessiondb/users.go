@@ -130,8 +130,8 @@ func (u UserIndex) LogoutUserFor(ctx context.Context, name, proof string) (uncon
 	return u.users.records.Confirm(ctx, revoked), nil
 }
 
-// LogoutUserIn is like LogoutUserFor, and also revokes the user's sessions in the other applications. That takes a write
-// for each. It returns ErrInvalid, and revokes nothing, if one of their names is invalid.
+// LogoutUserIn is like LogoutUserFor, and also revokes the user's sessions in the other applications. That takes a
+// write for each. It returns ErrInvalid, and revokes nothing, if one of their names is invalid.
 func (u UserIndex) LogoutUserIn(
 	ctx context.Context, name, proof string, others []string,
 ) (unconfirmed []string, err error) {
