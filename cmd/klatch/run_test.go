@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"klatch/internal/access"
 	"klatch/internal/secret"
 	"klatch/internal/testkit"
@@ -111,6 +113,27 @@ func TestRunForwardsSignalsAndStopsTheNodeLast(t *testing.T) {
 	r.wantEnd("", "exit status 3")
 	if r.log() != "" {
 		t.Errorf("got the messages %q, want none", r.log())
+	}
+}
+
+func TestRunForwardsJobControlSignalsWithoutATerminal(t *testing.T) {
+	const traps = `for name in TTIN TTOU TSTP CONT; do trap "echo $name" $name; done; `
+	r := newMachine(t).start(traps+untilSignal, inMemory)
+	r.wantLine("armed")
+	for _, sig := range []syscall.Signal{syscall.SIGTTIN, syscall.SIGTTOU, syscall.SIGTSTP, syscall.SIGCONT} {
+		r.cmd.Process.Signal(sig)
+		r.wantLine(strings.TrimPrefix(unix.SignalName(sig), "SIG"))
+	}
+}
+
+func TestRunPassesOnTheSocketsOfSystemd(t *testing.T) {
+	m := newMachine(t, "LISTEN_FDS=1")
+	for pid, want := range map[string]string{"$$": "two words: own", "1": "two words: 1"} {
+		cmd := m.command("run", inMemory, "sh", "-c",
+			greeting+`[ $LISTEN_PID = $$ ] && LISTEN_PID=own; echo "$0: $LISTEN_PID" >&3`, "two words")
+		cmd.Path, cmd.Args = "/bin/sh", append([]string{"sh", "-c", "LISTEN_PID=" + pid + ` exec "$@" 3>&1`, "sh"},
+			cmd.Args...)
+		m.startCommand(cmd).wantEnd(want+"\n", "exit status 0")
 	}
 }
 

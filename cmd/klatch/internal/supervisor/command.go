@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"slices"
+	"strconv"
 	"syscall"
 	"time"
 
@@ -41,7 +42,7 @@ func FindCommand(name string) (string, error) {
 }
 
 func (s *supervisor) startCommand() error {
-	command := s.opts.Command
+	command := withActivatedSockets(s.opts.Command)
 	pid, err := syscall.ForkExec(command.Path, command.Args, &syscall.ProcAttr{
 		Env: command.Env, Files: []uintptr{0, 1, 2}, Sys: commandAttributes(s.terminal == nil),
 	})
@@ -50,11 +51,21 @@ func (s *supervisor) startCommand() error {
 			"an interpreter that exists, such as #!/bin/sh, without a Windows line ending", err)
 	}
 	if err != nil {
-		return &CommandError{fmt.Sprintf("cannot run %q: %v", command.Args[0], err), 126}
+		return &CommandError{fmt.Sprintf("cannot run %q: %v", s.opts.Command.Args[0], err), 126}
 	}
 	s.command = child{pid: pid, running: true}
 	s.link.guard(pid)
 	return nil
+}
+
+// withActivatedSockets gives a command the sockets that systemd has passed to this process. It inherits them anyway,
+// but uses them only if LISTEN_PID is its own ID. Go cannot set that between fork and exec, so a shell does.
+func withActivatedSockets(command Program) Program {
+	if slices.Contains(command.Env, "LISTEN_PID="+strconv.Itoa(os.Getpid())) {
+		command.Args = append([]string{"sh", "-c", `LISTEN_PID=$$ exec "$0" "$@"`, command.Path}, command.Args[1:]...)
+		command.Path = "/bin/sh"
+	}
+	return command
 }
 
 // forward sends a signal to the command, unless the terminal has sent it to the command too. Many servers take a second

@@ -15,6 +15,7 @@ import (
 	"os"
 	"os/signal"
 	"runtime"
+	"slices"
 	"syscall"
 	"time"
 )
@@ -40,6 +41,10 @@ var forwarded = []syscall.Signal{
 	syscall.SIGWINCH, syscall.SIGALRM,
 }
 
+// jobControl lists the signals that the command also gets if there is no terminal. Servers give them other meanings:
+// gunicorn and Puma add a worker on SIGTTIN, for example. With a terminal, they must stop the supervisor with its job.
+var jobControl = []syscall.Signal{syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU, syscall.SIGCONT}
+
 // Program is a process to start.
 type Program struct {
 	Path      string
@@ -59,7 +64,7 @@ type Options struct {
 // supervisor has the state of Run. One goroutine uses it, which is also the only one that waits for children.
 type supervisor struct {
 	opts    Options
-	signals chan os.Signal // those in forwarded
+	signals chan os.Signal // those for the command
 	exits   chan os.Signal // SIGCHLD
 
 	// inherited has the children that this process had before it became the supervisor, as a shell's has after exec.
@@ -91,12 +96,16 @@ func Run(opts Options) (syscall.WaitStatus, error) {
 	s := &supervisor{opts: opts, signals: make(chan os.Signal, 16), exits: make(chan os.Signal, 1)}
 	signal.Notify(s.exits, syscall.SIGCHLD)
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // a closed log pipe must not end the supervisor
-	for _, sig := range forwarded {
+	s.terminal, _ = os.Open("/dev/tty")                     // it fails if there is none
+	signals := forwarded
+	if s.terminal == nil {
+		signals = slices.Concat(forwarded, jobControl)
+	}
+	for _, sig := range signals {
 		if !signal.Ignored(sig) { // under nohup, the command ignores SIGHUP too
 			signal.Notify(s.signals, sig)
 		}
 	}
-	s.terminal, _ = os.Open("/dev/tty") // it fails if there is none
 	s.inherited = children(listProcesses(), os.Getpid())
 	adoptOrphans()
 
@@ -131,7 +140,7 @@ func (s *supervisor) awaitNode() (status syscall.WaitStatus, ready bool, err err
 		case <-s.exits:
 			s.reap()
 		case sig := <-s.signals:
-			if sig != syscall.SIGWINCH {
+			if sig != syscall.SIGWINCH && !slices.Contains(jobControl, sig.(syscall.Signal)) {
 				return syscall.WaitStatus(sig.(syscall.Signal)), false, nil
 			}
 		}
