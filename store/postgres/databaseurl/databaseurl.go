@@ -24,8 +24,11 @@ var foreign = []string{
 	// Prisma, node-postgres and Supabase
 	"connection_limit", "pgbouncer", "pool_timeout", "schema", "socket_timeout", "statement_cache_size", "supa",
 	"uselibpqcompat",
-	// SQLAlchemy and JDBC
-	"applicationname", "prepared_statement_cache_size", "preparethreshold", "rewritebatchedinserts",
+	// SQLAlchemy and Doctrine
+	"charset", "prepared_statement_cache_size", "serverversion",
+	// JDBC
+	"applicationname", "autosave", "connecttimeout", "defaultrowfetchsize", "logintimeout", "preparethreshold",
+	"rewritebatchedinserts", "sockettimeout", "stringtype", "tcpkeepalive",
 }
 
 // milliseconds matches the timeout of Rails. klatch's own has a unit.

@@ -21,6 +21,9 @@ func TestConvertAcceptsTheURLsOfApplications(t *testing.T) {
 		{"node-postgres", "postgres://db/shop?sslmode=no-verify", "postgres://db/shop?sslmode=require", ""},
 		{"JDBC", "jdbc:postgresql://db:5432/shop?user=ann@server&password=p%26w&ssl=true",
 			"postgres://db:5432/shop?user=ann@server&sslmode=verify-full", "p&w"},
+		{"JDBC's tuning", "jdbc:postgresql://db/shop?stringtype=unspecified&tcpKeepAlive=true&connectTimeout=10&" +
+			"socketTimeout=30&loginTimeout=10&defaultRowFetchSize=100&autosave=conservative", "postgres://db/shop", ""},
+		{"Doctrine", "postgresql://ann:pw@db/shop?serverVersion=16&charset=utf8", "postgresql://ann@db/shop", "pw"},
 		{"two TLS parameters", "postgres://db/shop?ssl=true&sslmode=require", "postgres://db/shop?sslmode=require", ""},
 		{"no escapes", "postgres://ann:p@s/s?#%@db/shop", "postgres://ann@db/shop", "p@s/s?#%"},
 		{"an @ in a parameter", "postgres://ann:pw@db/shop?application_name=a@b",
