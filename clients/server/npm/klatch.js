@@ -27,4 +27,8 @@ function findProgram() {
 }
 
 const program = findProgram();
-process.execve?.(program, [program, ...process.argv.slice(2)], process.env);
+if (!process.execve) {
+  console.error(`klatch: this launcher needs Node.js 26 or later: upgrade, or run ${program} directly`);
+  process.exit(1);
+}
+process.execve(program, [program, ...process.argv.slice(2)], process.env);

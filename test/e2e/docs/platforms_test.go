@@ -43,6 +43,8 @@ func TestInstallWithNpmSelectsThePlatform(t *testing.T) {
 		"node_modules/.bin/klatch"
 	p.wantOneError(fmt.Sprintf(on, "win32"), "there is no klatch for win32")
 	p.wantOneError(fmt.Sprintf(on, "darwin"), "is missing: install the dependencies on this platform")
+	p.wantOneError(`node --import 'data:text/javascript,delete process.execve' node_modules/.bin/klatch`,
+		"needs Node.js 26")
 }
 
 func TestInstallWithPipSelectsThePlatform(t *testing.T) {
