@@ -579,7 +579,7 @@
                   <target>
                     <sync todir="${source.root}">
                       <!-- Spring Security 5 has no OpenID Connect logout. The repositories need Spring Session 3, and AOT Spring 6. -->
-                      <fileset dir="src" includes="**/*.java" excludes="**/*Oidc*,**/spring/session/*,**/SpringSession*,**/TurnsTest*,**/*Redis*,**/SpringAot*"/>
+                      <fileset dir="src" includes="**/*.java" excludes="**/*Oidc*,**/spring/session/*,**/SpringSession*,**/TurnsTest*,**/*Redis*,**/Guards*,**/SpringAot*"/>
                     </sync>
                     <replace dir="${source.root}" token="jakarta." value="javax." encoding="UTF-8"/>
                   </target>
