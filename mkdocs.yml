@@ -103,6 +103,7 @@ nav:
       - modules/http-cache.md
   - Reference:
       - reference/guarantees.md
+      - reference/conflicts.md
       - reference/settings.md
       - reference/http-api.md
       - reference/benchmarks.md

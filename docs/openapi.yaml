@@ -1421,6 +1421,7 @@ paths:
                           items:
                             allOf: [{ $ref: "#/components/schemas/ConflictCounts" }]
                             properties:
+                              unlockable: { type: boolean, description: No lock path reaches its session. }
                               framework: { type: string }
                               method: { type: string }
                               path: { type: string }
@@ -1434,6 +1435,7 @@ paths:
                                     framework: { type: string }
                                     method: { type: string }
                                     path: { type: string }
+                                    unlockable: { type: boolean }
                   waits:
                     type: array
                     description: The routes whose actions have waited for their session's turn, most first.
@@ -1442,6 +1444,11 @@ paths:
                       properties:
                         method: { type: string }
                         path: { type: string }
+                        holder:
+                          type: object
+                          description: The route for which they have waited.
+                          properties: { method: { type: string }, path: { type: string } }
+                        seconds: { type: number, description: The sum of all waits. }
                         granted: { type: integer }
                         gaveUp: { type: integer, description: They have gone on without the turn. }
                         last: { type: string, format: date-time }
@@ -1928,14 +1935,16 @@ components:
       in: header
       description: |
         Names a web request that takes its session's turn: an ID of up to 64 characters, its method and its path. A read
-        then asks for the turn, and a save protects its changes from older snapshots.
-      schema: { type: string, pattern: "^[!-~]{1,64} (POST|PUT|PATCH|DELETE) /[!-~]*$" }
+        then asks for the turn, and a save protects its changes from older snapshots. The call that returns the turn
+        adds the framework's route.
+      schema: { type: string, pattern: "^[!-~]{1,64} (POST|PUT|PATCH|DELETE) /[!-~]*( [!-~]+)?$" }
     Turn:
       name: Klatch-Turn
       in: header
       description: |
         In a read, `wait` waits up to eight seconds for a turn that was `busy`; 304 then means that the first read stands.
         In a write, the ticket from the read's `Klatch-Turn`, with `;end` if the web request will not save again.
+        A GET web request sends no `Klatch-Action`. It appends a space and its name to that value, or to `none`.
       schema: { type: string }
     CacheCheck:
       name: Klatch-Cache-Check
@@ -2360,7 +2369,7 @@ components:
         whole: { type: boolean, description: "The reads are unknown, so a change replaces the whole session." }
         byAttribute:
           type: boolean
-          description: Merges each attribute separately, whatever the request has read, as Spring Session's stores do.
+          description: Merges each attribute separately, as Spring Session's stores do.
         method: { type: string, description: That of the web request. }
         route: { type: string, description: "Its route's pattern, or else its path, for the list of conflicts." }
         framework: { type: string, description: "The client's framework, such as `express`." }

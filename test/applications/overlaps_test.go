@@ -89,7 +89,7 @@ func (s *site) startObserver(t *testing.T) {
 	s.application.StartServer(t, s.servers[observer], s.env...)
 }
 
-// TestOverlaps checks the rule of docs/topics/concurrent-requests.md through each integration.
+// TestOverlaps checks the rule of docs/reference/conflicts.md through each integration.
 func TestOverlaps(t *testing.T) {
 	cpus := make(chan struct{}, runtime.GOMAXPROCS(0))
 	for _, in := range integrations {

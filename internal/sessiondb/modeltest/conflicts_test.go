@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// This file is the model's rule for requests that overlap, from docs/topics/concurrent-requests.md. Values are
+// This file is the model's rule for requests that overlap, from docs/reference/conflicts.md. Values are
 // numbers, so the only removal is a deletion.
 
 // names are the attributes that can conflict.
