@@ -119,11 +119,9 @@ testOn(ALL, "a double click pays once, although the browser abandons the first r
 
 testOn(KLATCH, "queries that only read stop taking turns", async (start) => {
   const shop = await open(start);
-  const { site, browser, path } = shop;
-  for (let lessons = 1; lessons <= 16; lessons++) {
-    await browser.visit(undefined, path, "POST");
-    await untilReturned(site, lessons);
-  }
+  const { site } = shop;
+  await overlap(shop, Array(17).fill(undefined));
+  await untilReturned(site, 17);
   site.calls = [];
   assert.deepEqual(await overlap(shop, Array(6).fill(undefined)), Array(6).fill(200));
   assert.deepEqual([waits(site), returns(site)], [[], []]);
@@ -213,6 +211,12 @@ testOn(KLATCH, "an uncontended POST makes two calls, and a page names no action"
   );
 });
 
+testOn(KLATCH, "a GET names its parameters, but not their values", async (start) => {
+  const { site, browser, path } = await open(start);
+  await browser.visit(undefined, `${path}?add=tea&code=secret`);
+  assert.match(site.calls[0].headers["klatch-turn"], new RegExp(`^none \\S+ GET ${path}\\?add&code$`));
+});
+
 testOn(KLATCH, "a long or rewritten path makes a valid header", async (start) => {
   function decode(req, res, next) {
     req.url = decodeURI(req.url);
@@ -235,18 +239,17 @@ testOn(KLATCH, "a request keeps its turn between two saves, and across a reload"
   assert.deepEqual(await shop.browser.values(), { cart: ["tea", "milk", "cake"] });
 });
 
-testOn(["middleware"], "a lock path takes no turn, and a locked block keeps it", async (start) => {
+testOn(["middleware"], "an unlocked POST waits for a lock path, and for a locked block", async (start) => {
   const shop = await open(start, undefined, { lockPaths: ["/checkout"] });
   const { site, browser } = shop;
   await browser.visit(add("bag"), "/checkout", "POST");
-  const sent = site.calls.map(({ headers }) => ["klatch-action" in headers, "klatch-turn" in headers]);
-  assert.deepEqual(sent, [
-    [false, false],
-    [true, false],
-  ]);
+  const finishCheckout = await browser.begin(add("box"), "/checkout", "POST");
+  const addition = browser.visit(add("pen"), newPath(), "POST");
+  await until(() => waits(site).length > 0);
+  assert.deepEqual(await statuses([finishCheckout(), addition]), [200, 200]);
   const inBlock = (item) => (req) => site.store.withLock(req, () => add(item)(req));
   assert.deepEqual(await overlap(shop, [inBlock("tea"), add("cake")]), [200, 200]);
-  assert.deepEqual(await browser.values(), { cart: ["bag", "tea", "cake"] });
+  assert.deepEqual(await browser.values(), { cart: ["bag", "box", "pen", "tea", "cake"] });
 });
 
 testOn(ALL, "both clicks of a login succeed, and the login ends the turn", async (start) => {

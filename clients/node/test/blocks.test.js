@@ -202,14 +202,15 @@ test("a block has saved earlier changes, or else released the lock, in one call 
 
 test("earlier changes to an outdated session are validated first", async (t) => {
   const derive = (req) => (req.session.derived = req.session.count);
-  for (const [method, earlier, status, want] of [
-    ["POST", set({ stamp: 1 }), 200, { count: 2, stamp: 1 }],
-    ["GET", derive, 200, { count: 2 }],
-    ["POST", derive, 409, { count: 1 }],
+  for (const [method, earlier, rivalLocks, status, want] of [
+    ["POST", set({ stamp: 1 }), false, 200, { count: 2, stamp: 1 }],
+    ["GET", derive, false, 200, { count: 2 }],
+    ["POST", derive, false, 200, { count: 1, derived: 0 }],
+    ["POST", derive, true, 409, { count: 1 }],
   ]) {
     const { browser, block } = await start(t);
     const finish = await browser.begin(inOrder(earlier, block(increment)), "/", method);
-    await browser.visit(increment);
+    await browser.visit(rivalLocks ? block(increment) : increment);
     assert.deepEqual([(await finish()).status, await browser.values()], [status, want]);
     await succeeds(browser.visit(assertUnlocked));
   }

@@ -170,8 +170,8 @@ class Overlaps:
         self.assertEqual(charges(), 2)
 
     def test_queries_that_only_read_stop_taking_turns(self):
-        for _ in range(17):  # a route is quiet after 16 requests
-            self.browser.visit(get("cart"))
+        for _ in range(16):  # a route is quiet after 16 waits in vain
+            self.overlap([], [get("cart")])
             self.settle()
         self.attempts.clear()
         self.assert_all_ok(self.overlap([], [get("cart")]))
@@ -237,10 +237,15 @@ class Rules(Overlaps):
         self.assert_all_ok(responses)
         self.assertEqual((responses[1].results, self.waits()[0].response.status), (["unused"], 304))
 
-    def test_locked_path_never_asks_for_the_turn(self):
+    def test_locked_path_takes_the_turn_and_then_the_lock(self):
         self.browser.visit(increment, path="/locked")
-        self.assertEqual(self.calls(), ["POST /v1/session/lock", "POST /v1/session/save"])
-        self.assertEqual(["Klatch-Action" in each.request.headers for each in self.attempts], [False, True])
+        self.assertEqual(self.calls(), ["GET /v1/session", "POST /v1/session/lock", "POST /v1/session/save"])
+        self.assert_turn_was_returned()
+
+    def test_returned_turn_names_the_route(self):
+        self.browser.visit(get("cart"))
+        self.settle()
+        self.assertRegex(self.attempts[1].request.headers["Klatch-Action"], r"^\w+ POST /\S* /\S*$")
 
     def test_block_keeps_the_turn_until_it_saves(self):
         self.assert_all_ok(self.overlap([put(n=1), locked(append("cart", "pen"))], [append("cart", "ink")]))

@@ -19,7 +19,7 @@ import klatch.common.Names;
 
 /**
  * Finds the stamps among one save's serialized objects, into which the node cannot look. A stamp is the current time,
- * or Spring Security's refreshed OAuth tokens. Six requests may each replace one at once, and the last save wins.
+ * a CSRF token, or Spring Security's OAuth tokens. Six requests may each replace one at once, and the last save wins.
  */
 public final class Stamps {
     /** The most stamps that a save may name. */
@@ -47,6 +47,9 @@ public final class Stamps {
     }
 
     private boolean isStamp(String name, Object value, Supplier<Object> previous) {
+        if (value.getClass().getName().endsWith("CsrfToken")) {
+            return true;
+        }
         if (value instanceof HashMap) {
             return isRefreshed((Map<?, ?>) value, previous);
         }

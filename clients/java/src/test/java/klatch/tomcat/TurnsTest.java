@@ -215,8 +215,11 @@ class TurnsTest extends ClusterFixture {
     /** Lets the node learn a route, and then checks that six of its actions overlap in a new session, and succeed. */
     private void assertStopsWaiting(Stack stack, String path, IntFunction<Step> steps) throws Exception {
         use(stack);
-        for (int i = 0; i < 24; i++) { // a route can be quiet after 16 requests
-            assertEquals(200, post(one + path, steps.apply(i % 6)));
+        for (int i = 0; i < 6; i++) { // creating an attribute is always a change
+            assertEquals(200, post(one + path, steps.apply(i)));
+        }
+        for (int i = 0; i < 18; i++) { // a route can be quiet after 16 waits in vain
+            overlap(one + path, steps.apply(i % 6), one + path, steps.apply((i + 1) % 6));
         }
         use(stack);
         for (int round = 0; round < 2; round++) {
@@ -277,14 +280,12 @@ class TurnsTest extends ClusterFixture {
             use(stack);
             var charges = new AtomicInteger();
             Step pay = session -> {
-                charges.incrementAndGet();
-                session.set("paidAt", Instant.now());
-            };
-            overlap(one + "/pay", pay, second + "/pay", session -> {
                 if (session.get("paidAt") == null) {
-                    pay.run(session);
+                    charges.incrementAndGet();
+                    session.set("paidAt", Instant.now());
                 }
-            });
+            };
+            overlap(one + "/pay", pay, second + "/pay", pay);
             assertEquals(1, charges.get());
         }
     }
@@ -316,8 +317,6 @@ class TurnsTest extends ClusterFixture {
         assertStopsWaiting(
                 stack, "/date", i -> replace("seen", Date.from(Instant.now().plusSeconds(i))));
         assertStopsWaiting(stack, "/millis", i -> replace("seen", System.currentTimeMillis() + i));
-        assertStopsWaiting(
-                stack, "/token", i -> replace("token", UUID.randomUUID().toString()));
         assertStopsWaiting(stack, "/form", i -> replace("guard", new DefaultCsrfToken("header", "field", "t" + i)));
     }
 
@@ -341,9 +340,8 @@ class TurnsTest extends ClusterFixture {
     void otherChangesAreNoStamps(Stack stack) throws Exception {
         use(stack);
         List<Step> changes = List.of(
-                session -> authorize(session, "bank"),
-                session -> authorize(session, "mail"),
-                replace("paidAt", Instant.now()),
+                replace("_csrf", "first"),
+                replace("paidAt", Instant.now().plusSeconds(3600)),
                 replace("paidAt", Instant.EPOCH),
                 replace("paidAt", LocalDate.now()),
                 replace("paidAt", java.sql.Date.valueOf(LocalDate.now())));
@@ -352,8 +350,8 @@ class TurnsTest extends ClusterFixture {
         }
         assertEquals(changes.size(), relay.count("/v1/session/save"));
         assertEquals(0, relay.count("\"stamps\""));
-        assertEquals(200, post(one + "/real", replace("_csrf", "first")));
-        assertEquals(1, relay.count("\"stamps\":[\"_csrf\"]"));
+        assertEquals(200, post(one + "/real", replace("seen", Instant.now())));
+        assertEquals(1, relay.count("\"stamps\":[\"seen\"]"));
     }
 
     @ParameterizedTest
