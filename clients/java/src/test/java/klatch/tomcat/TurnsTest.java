@@ -329,9 +329,11 @@ class TurnsTest extends ClusterFixture {
     @ParameterizedTest
     @EnumSource
     void actionsOnDifferentAttributesStopWaiting(Stack stack) throws Exception {
-        assertStopsWaiting(stack, "/widget", i -> replace("widget" + i, i));
+        assertStopsWaiting(stack, "/widget", i -> session -> {
+            session.set("widget" + i, session.get("widget" + i) instanceof Integer clicks ? clicks + 1 : 1);
+        });
         for (int i = 0; i < 6; i++) {
-            assertEquals(i, stored("widget" + i));
+            assertEquals(2, stored("widget" + i));
         }
     }
 
@@ -437,13 +439,10 @@ class TurnsTest extends ClusterFixture {
 
     @ParameterizedTest
     @EnumSource(names = "WEBFLUX", mode = EnumSource.Mode.EXCLUDE)
-    void lockPathWaitsForNoTurn(Stack stack) throws Exception {
+    void unlockedActionWaitsForALockPath(Stack stack) throws Exception {
         use(stack);
-        assertEquals(200, post(one + "/holder", holder -> {
-            assertEquals(200, post(two + "/locked", session -> addToCart(session, "tea")));
-            holder.locked(() -> addToCart(holder, "pen"));
-        }));
-        assertEquals(0, relay.count(Relay.WAIT));
+        overlap(one + "/locked", s -> addToCart(s, "tea"), two + "/unlocked", s -> addToCart(s, "pen"));
+        assertEquals(1, relay.count(Relay.WAIT));
         assertEquals(1, relay.count("POST /locked", "/v1/session/save"));
         assertEquals(List.of("tea", "pen"), stored("cart"));
     }
