@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/vmihailenco/msgpack/v5"
+	"github.com/vmihailenco/msgpack/v5/msgpcode"
 
 	"klatch/internal/secret"
 	_ "klatch/module/proxy"
@@ -247,9 +248,18 @@ func TestFormatsIgnoreAppendedElement(t *testing.T) {
 			continue
 		}
 		encoded := f.example()
-		var elements []any
+		var elements []msgpack.RawMessage
 		check(t, msgpack.Unmarshal(encoded[header:], &elements))
-		longer, err := msgpack.Marshal(append(elements, []any{"later", 1}))
+		end := len(elements)
+		if last := elements[end-1]; len(last) > 0 && last[0] == msgpcode.FixExt4 { // a checksum stays last
+			end--
+		}
+		for i, element := range elements {
+			if len(element) == 0 {
+				elements[i] = []byte{msgpcode.Nil}
+			}
+		}
+		longer, err := msgpack.Marshal(slices.Insert(elements, end, msgpack.RawMessage("\x92\xa5later\x01")))
 		check(t, err)
 		got, want := f.fields(t, name, slices.Concat(encoded[:header], longer)), f.fields(t, name, encoded)
 		if !maps.Equal(got, want) {

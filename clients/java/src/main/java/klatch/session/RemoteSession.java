@@ -70,9 +70,10 @@ public final class RemoteSession {
      * @param show gets the session unless it has the cached version, and reports whether it still exists
      */
     public boolean load(Key key, long after, long cached, Runnable onOverdue, Predicate<Revision> show) {
+        boolean isFirst = !request.turn.isFor(key);
         // A stream that loads its session after its headers would keep the turn until it ends.
         boolean takesTurn = request.turn.begin(engine, key) && !request.isCommitted();
-        if (takesTurn && onOverdue != null) {
+        if (takesTurn && isFirst && onOverdue != null) {
             read(key, after, cached, true);
         }
         Reply reply = onOverdue == null ? read(key, after, cached, takesTurn) : requestLock(key, after);

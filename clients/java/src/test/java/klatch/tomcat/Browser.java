@@ -29,6 +29,8 @@ final class Browser {
     String form;
     /** The method of the requests that {@link #hold} sends. */
     String heldMethod = "GET";
+    /** The method of the requests that {@link #change} and {@link #set} send. */
+    String changeMethod = "GET";
 
     record Page(int status, String body, List<String> setCookies) {}
 
@@ -92,7 +94,7 @@ final class Browser {
     }
 
     void change(Server server, Consumer<HttpSession> change) throws IOException {
-        Page page = visit(server, (request, response) -> change.accept(request.getSession()));
+        Page page = send(changeMethod, server.url + "/", (request, response) -> change.accept(request.getSession()));
         assertEquals(200, page.status, page.body);
     }
 

@@ -69,6 +69,7 @@ class ConflictsTest extends ClusterFixture {
     @ParameterizedTest
     @CsvSource({"POST, 409", "GET, 200"})
     void codeForOneAccountVerifiesNoOther(String method, int status) throws Exception {
+        browser.changeMethod = "POST";
         long refusals = logged("POST / over attribute \"account\": the save was refused");
         browser.heldMethod = method;
         var code = browser.hold(a, READ_ACCOUNT, VERIFY.andThen(buy(1)));
@@ -84,6 +85,19 @@ class ConflictsTest extends ClusterFixture {
                 logged("POST / over attribute \"account\": the save was refused"));
     }
 
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void codeDropsAPageThatHasChosenAnotherAccount(boolean reloaded) throws Exception {
+        var code = browser.hold(a, READ_ACCOUNT, VERIFY);
+        browser.set(b, "account", "ann");
+        if (reloaded) {
+            browser.visit(a, NOTHING);
+        }
+        assertEquals(200, code.call().status());
+        assertStored("account", "mallory");
+        assertStored("verified", true);
+    }
+
     @Test
     void removalOfAnAbsentAttributeIsAWrite() throws Exception {
         var forgot = browser.hold(a, s -> s.removeAttribute("verified"), s -> s.setAttribute("account", "ann"));
@@ -96,6 +110,7 @@ class ConflictsTest extends ClusterFixture {
     @ParameterizedTest
     @CsvSource({"absent, new, 409", "names, new, 409", "names, account, 200", "absent, account, 200"})
     void absenceAndNamesAreRead(String read, String changed, int status) throws Exception {
+        browser.changeMethod = "POST";
         for (boolean reloaded : List.of(false, true)) {
             browser.set(a, "new", null);
             browser.set(a, "verified", null);
@@ -133,6 +148,7 @@ class ConflictsTest extends ClusterFixture {
     @ParameterizedTest
     @CsvSource({"object, true", "object, false", "value, true", "value, false"})
     void saveCarriesTheReadsOfEachAuthor(String shared, boolean authorEndsFirst) throws Exception {
+        browser.changeMethod = "POST";
         var code = browser.hold(a, READ_ACCOUNT.andThen(VERIFY).andThen(buy(1)), IDLE);
         Consumer<HttpSession> copy = session -> session.setAttribute("copy", session.getAttribute("verified"));
         var third = browser.hold(a, shared.equals("object") ? ClusterFixture::list : copy, IDLE);
@@ -167,6 +183,7 @@ class ConflictsTest extends ClusterFixture {
     @ParameterizedTest
     @ValueSource(booleans = {true, false})
     void threadOfAnOutdatedRequestVerifiesNoOtherAccount(boolean thirdIsRunning) throws Exception {
+        browser.changeMethod = "POST";
         HttpSession session = browser.ask(a, HttpServletRequest::getSession);
         var started = new CompletableFuture<AsyncContext>();
         var code = Browser.inBackground(() -> post((request, response) -> started.complete(request.startAsync())));
@@ -250,6 +267,7 @@ class ConflictsTest extends ClusterFixture {
     @ParameterizedTest
     @CsvSource({"list, 409, ann", "user, 200,"})
     void veryManyReadsCountAsAllAndKeepNoLogoutOut(String removed, int status, String user) throws Exception {
+        browser.changeMethod = "POST";
         browser.set(a, "user", "ann");
         var page = post((request, response) -> {
             for (int i = 0; i < 21_000; i++) {
@@ -282,6 +300,7 @@ class ConflictsTest extends ClusterFixture {
     @ParameterizedTest
     @ValueSource(strings = {"here", "elsewhere", "elsewhere, and reloaded"})
     void saveAfterTheHeadersFollowsNoOtherServersAndCutsNoStream(String change) throws Exception {
+        browser.changeMethod = "POST";
         long refusals = logged("was refused");
         boolean here = change.equals("here");
         var page = post((request, response) -> {
@@ -312,6 +331,7 @@ class ConflictsTest extends ClusterFixture {
 
     @Test
     void linkedAttributesCountAsOne() throws Exception {
+        browser.changeMethod = "POST";
         browser.change(a, session -> session.setAttribute("order", List.of(list(session))));
         var slow = browser.hold(a, session -> session.getAttribute("order"), VERIFY);
         browser.change(b, session -> list(session).add(1));

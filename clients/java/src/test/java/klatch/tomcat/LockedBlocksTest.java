@@ -197,6 +197,7 @@ class LockedBlocksTest extends ClusterFixture {
     @ParameterizedTest
     @CsvSource({"GET, 200, [null]", "POST, 409, []"})
     void lockExcusesNoOutdatedChange(String method, int status, String seen) throws Exception {
+        browser.changeMethod = "POST";
         var page = browser.send(method, a.url, (request, response) -> {
             HttpSession session = request.getSession();
             session.getAttribute("account");

@@ -241,7 +241,10 @@ class LostRacesTest extends ClusterFixture {
             request.getSession().setAttribute("n", 2);
         });
         assertEquals(SERVED, page);
-        assertEquals(3, a.manager.getHealth().getCalls() - calls, "the lock, the listeners' claim and the creation");
+        assertEquals(
+                4,
+                a.manager.getHealth().getCalls() - calls,
+                "the turn, the lock, the listeners' claim and the creation");
     }
 
     @ParameterizedTest

@@ -241,9 +241,11 @@ abstract class SpringSessionFixture extends ClusterFixture {
             session.set("cart", cart(session));
             session.set("form", "sent");
         };
-        assertEquals(200, overlap(method, session -> cart(session), other -> addToCart(other, "tea"), putBack));
+        boolean isPage = method.equals("GET"); // an action has read what another has changed
+        int status = overlap(method, session -> cart(session), other -> addToCart(other, "tea"), putBack);
+        assertEquals(isPage ? 200 : 409, status);
         assertEquals(List.of("tea"), read(browser, "cart"));
-        assertEquals("sent", read(browser, "form"));
+        assertEquals(isPage ? "sent" : null, read(browser, "form"));
     }
 
     @Test
@@ -561,7 +563,8 @@ abstract class SpringSessionFixture extends ClusterFixture {
     private static Object storedForm(String id, String name) {
         String hash = Key.hash(Key.hash("shop\0" + id));
         try (Client client = client(node, 10)) {
-            Reply reply = client.send(new Call("GET /v1/sessions/" + hash + "?passive", null));
+            Reply reply = client.send(
+                    new Call("GET /v1/sessions/" + hash + "?passive", null).header("Klatch-Client", "test"));
             return Objects.requireNonNull(Revision.of(reply.orThrow()).wire().get(name));
         }
     }
