@@ -47,7 +47,7 @@ type arrival struct {
 	cookies  []string      // the Cookie header as it arrived; the handler may later change request.Header
 	began    proto.Version // when the request arrived; shows whether it began before a concurrent login
 	writer   *responseWriter
-	turns    *sessionhttp.Turns // nil unless the request is an action or GET that has a cookie and may modify its session
+	turns    *sessionhttp.Turns // nil unless the request may take turns, has a cookie, and may modify its session
 }
 
 // stage is how far a request has got with loading its session.

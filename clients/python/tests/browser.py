@@ -51,6 +51,10 @@ class Browser(Client):
     def meanwhile(self, *steps):
         return lambda request: self.visit(*steps)
 
+    def meanwhile_locked(self, *steps):
+        """Return a step that sends a page whose changes are protected."""
+        return lambda request: self.visit(*steps, path="/locked")
+
     def read(self):
         """Return the application's attributes."""
         session = self.visit(load).wsgi_request.session

@@ -134,7 +134,8 @@ class BlockTests(SimpleTestCase):
         browser.submit(put(a=1), browser.meanwhile(increment), self.block(locked, stored(n=0)), stored(n=0, a=1))
         browser.visit(call("get", "n"), browser.meanwhile(increment), put(a=2), self.block(increment))
         self.assertEqual(browser.read(), {"n": 2, "a": 1})
-        browser.submit(call("get", "n"), browser.meanwhile(increment), call("pop", "a"), self.block(crash), want=409)
+        other = browser.meanwhile_locked(increment)
+        browser.submit(call("get", "n"), other, call("pop", "a"), self.block(crash), want=409)
         self.assertFalse(is_locked(browser.key))
 
     def test_object_from_before_the_block_stays_attached_while_it_is_current(self):

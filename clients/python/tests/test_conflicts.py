@@ -1,4 +1,4 @@
-"""Overlapping requests, as in docs/topics/concurrent-requests.md."""
+"""Overlapping requests, as in docs/reference/conflicts.md."""
 
 import contextlib
 import itertools
@@ -87,7 +87,7 @@ class ReadTests(SimpleTestCase):
         for read, way in itertools.product([*reads, ("keys",), ("values",), ("items",)], (call, call_async)):
             with self.subTest(read=read, way=way.__name__):
                 browser = Browser(x=1)
-                response = browser.submit(way(*read), browser.meanwhile(put(a=1, b=1)), put(c=1), want=409)
+                response = browser.submit(way(*read), browser.meanwhile_locked(put(a=1, b=1)), put(c=1), want=409)
                 self.assertEqual((response.content, browser.read()), (b"our page for 400", {"x": 1, "a": 1, "b": 1}))
 
     def test_reads_of_django_and_of_the_client_do_not_count(self):
@@ -101,13 +101,13 @@ class ReadTests(SimpleTestCase):
 
     def test_key_that_is_no_string_is_read_by_its_name(self):
         browser = Browser(a=1)
-        browser.submit(get(1), get((1, 2)), browser.meanwhile(call("update", {1: 1})), put(a=2), want=409)
+        browser.submit(get(1), get((1, 2)), browser.meanwhile_locked(call("update", {1: 1})), put(a=2), want=409)
 
     def test_very_many_reads_count_as_all_and_keep_no_logout_out(self):
         reads = [get(f"key{i}") for i in range(21_000)]
         browser = Browser(a=1)
         browser.visit(login(1))
-        browser.submit(*reads, browser.meanwhile(put(a=2)), put(b=1), want=409)
+        browser.submit(*reads, browser.meanwhile_locked(put(a=2)), put(b=1), want=409)
         browser.submit(*reads, browser.meanwhile(put(a=3)), call("pop", "_auth_user_id"))
         self.assertEqual(browser.state()["user"], "")
 
@@ -133,9 +133,9 @@ class SeveralSavesTests(SimpleTestCase):
             snapshots = [body["snapshot"] for _, _, body in calls if body and "snapshot" in body]
             self.assertEqual(["attributes" in snapshot for snapshot in snapshots], [False] * 4)
 
-    def test_later_save_conflicts_with_any_change(self):
+    def test_later_save_conflicts_with_any_protected_change(self):
         browser = Browser(a=1)
-        browser.submit(put(a=2), call("save"), browser.meanwhile(put(b=1)), put(a=3), want=409)
+        browser.submit(put(a=2), call("save"), browser.meanwhile_locked(put(b=1)), put(a=3), want=409)
         self.assertEqual(browser.read(), {"a": 2, "b": 1})
 
     def test_assigned_list_can_change_in_place_after_a_save(self):

@@ -127,4 +127,4 @@ class RealNodeTests(SimpleTestCase):
         with subprocess.Popen(command, cwd=directory, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as restore:
             while {None, *before} & set(clusters()):
                 self.assertFalse(restore.poll())
-        self.assertEqual(client.call("GET /v1/users/ann/sessions", "ann", {}).status, 200)
+        self.assertEqual(client.call("GET /v1/users/ann/sessions", "ann", {"Klatch-Client": "test"}).status, 200)

@@ -72,7 +72,9 @@ class WebTests(PlainTestCase):
         user = unique()
         for first, old, path in self.replaced(put(user=user), cart=1, csrf="x"):
             self.assertEqual(old.visit(get("csrf"), put(user=user), path=path).results, ["x", None])
-            self.assertEqual((old.data(), first.data()), ({"user": user, "cart": 1, "csrf": "x"}, {}))
+            self.assertEqual([old.data(), first.data()], [{"user": user, "cart": 1, "csrf": "x"}] * 2)
+            old.visit(put(cart=0), path=path).raise_for_status()
+            self.assertEqual(first.data()["cart"], 0)
 
 
 class FlaskWTFTests(PlainTestCase):

@@ -90,7 +90,8 @@ class SavingTests(SimpleTestCase):
         with recorded_calls() as calls:
             browser.visit(append, call("pop", "old"), lambda request: request.session["flag"].update(on=True))
         snapshot = {"version": mock.ANY, "bookkeeping": ["_session_expiry", "$signature"]}
-        snapshot |= {"framework": "django", "method": "GET", "route": "/"}
+        snapshot |= {"framework": "django", "method": "GET", "route": "/", "status": 200}
+        snapshot |= {"read": ["flag", "list", "old"]}
         attributes = {"list": [1], "flag": {"on": True}}
         self.assertEqual(calls[-1][2], {"attributes": attributes, "delete": ["old"], "snapshot": snapshot})
 

@@ -75,9 +75,9 @@ class Pages:
 
     def test_page_with_a_session_and_hits_makes_one_call(self):
         self.warm_up()
-        for method, path_, call in [("GET", "/", "session"), ("POST", "/", "session"), ("GET", "/locked", "lock")]:
+        for method, path_, more in [("GET", "/", []), ("POST", "/", []), ("GET", "/locked", [("lock", True)])]:
             self.assertEqual(self.get(method, path_), "111")
-            self.assertEqual(self.calls, [(call, True)])
+            self.assertEqual(self.calls, [("session", True), *more])
 
     def test_sessions_call_reports_an_invalidation(self):
         self.warm_up()
