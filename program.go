@@ -42,7 +42,8 @@ func claimDefaultStore(dir string, names []string) error {
 	}
 	//nolint:staticcheck // a field's name
 	return fmt.Errorf(`Application: name your program, such as "shop": %s has the sessions of the program %s, `+
-		`whose logins yours would accept. If that is your program under an earlier name, delete %s`, dir, owner[0], file)
+		`whose logins yours would accept. If that is your program under an earlier name, delete %s`,
+		dir, owner[0], file)
 }
 
 // programNames returns the import path of the main package, and the folder and file of its function main. "go run

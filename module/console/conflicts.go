@@ -21,5 +21,6 @@ func listConflicts(r page.Request) (any, error) {
 		return nil, err
 	}
 	found := r.Admin.Conflicts(r.Context(), tenant)
-	return conflictsPage{found, races.LockPaths(found.Races), strings.Split(races.Advice, "\n\n"), races.WaitAdvice}, nil
+	advice := strings.Split(races.Advice, "\n\n")
+	return conflictsPage{found, races.LockPaths(found.Races), advice, races.WaitAdvice}, nil
 }

@@ -50,6 +50,8 @@ test("a read is one call, and a write sends only the change", async (t) => {
     delete: [],
     snapshot: {
       version,
+      read: ["cart"],
+      status: 200,
       framework: "express",
       method: "GET",
       route: "/",

@@ -78,7 +78,8 @@ func FuzzConflictIsSafeToShow(f *testing.F) {
 	f.Add(strings.Repeat("x", 1000), "GET", strings.Repeat("/é", 500), strings.Repeat("é", 500))
 	f.Fuzz(func(t *testing.T, framework, method, path, attribute string) {
 		log := NewLog()
-		warning := log.AddConflict("shop", overwritten(attribute, Route{Framework: framework, Method: method, Path: path}))
+		route := Route{Framework: framework, Method: method, Path: path}
+		warning := log.AddConflict("shop", overwritten(attribute, route))
 		for _, text := range []string{warning, log.Entries("shop", noon)[0].Framework} {
 			if len(text) > 5*maxText || strings.ContainsFunc(text, unprintable) {
 				t.Errorf("got %q, want one short line", text)
@@ -105,7 +106,8 @@ func TestLogSuggestsNoCureForALogin(t *testing.T) {
 }
 
 func TestSummarizeCombinesNodes(t *testing.T) {
-	add, checkout := Route{Framework: "spring-boot", Method: "POST", Path: "/add"}, Route{Framework: "spring-boot", Method: "POST", Path: "/checkout"}
+	add := Route{Framework: "spring-boot", Method: "POST", Path: "/add"}
+	checkout := Route{Framework: "spring-boot", Method: "POST", Path: "/checkout"}
 	one, other := NewLog(), NewLog()
 	one.AddConflict("shop", overwritten("cart_7", checkout))
 	one.AddConflict("shop", overwritten("cart_8", checkout))

@@ -36,7 +36,7 @@ func (r Common) forwardLife(session *proto.Session) proto.Version {
 	return proto.VersionAt(r.Now.Add(idle + idle/IdleTolerance + forwardSlack))
 }
 
-// KeepForward returns the plan that extends the life of a forward that has just led to session, or false if none is due.
+// KeepForward returns the plan that extends the life of a forward that has led to session, or false if none is due.
 func (r Common) KeepForward(forward Stored, session *Revision) (Plan, bool) {
 	life := r.forwardLife(session.Session)
 	if !session.IsLive() || life.Time().Sub(forward.Value.ListedUntil.Time()) < forwardSlack/2 {

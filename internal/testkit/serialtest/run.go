@@ -60,7 +60,8 @@ func (h History) Run(store Store) (Result, error) {
 func (h History) newRun(store Store) *run {
 	return &run{
 		History: h, store: store, running: map[int]*handler{}, recorders: map[int]*recorder{},
-		stored: []State{h.Initial}, roots: []State{h.Initial}, serial: h.Initial, latest: h.Initial, ledger: newLedger(),
+		stored: []State{h.Initial}, roots: []State{h.Initial}, serial: h.Initial, latest: h.Initial,
+		ledger: newLedger(),
 	}
 }
 

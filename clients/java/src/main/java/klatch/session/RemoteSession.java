@@ -239,12 +239,12 @@ public final class RemoteSession {
             boolean outdated = write.needsContent && !withContent;
             write.outcome = outdated
                     ? Outcome.OUTDATED
-                    : judge(changes, write, sendChanges(changes, write, withContent), withContent);
+                    : judge(changes, write, sendChanges(changes, write), withContent);
         }
         return write;
     }
 
-    private Reply sendChanges(Changes changes, Write write, boolean withContent) {
+    private Reply sendChanges(Changes changes, Write write) {
         Turn author = Stream.concat(Stream.of(request), write.carried.stream())
                 .map(candidate -> candidate.turn)
                 .filter(turn -> turn.isActionOn(write.storedKey))
@@ -256,7 +256,7 @@ public final class RemoteSession {
             write.snapshot.withStamps(stamps.names);
         }
         Call call = callFor(write);
-        if (author == null || author == request.turn) {
+        if (author == null || request.turn.isActionOn(write.storedKey)) {
             return sendWrite(call, write.storedKey);
         }
         // Another request's ticket stays with that request, which may have more to change.

@@ -33,8 +33,6 @@ public final class Stamps {
 
     final List<String> names = new ArrayList<>();
 
-    Stamps() {}
-
     /**
      * Examines a changed attribute.
      *

@@ -118,11 +118,10 @@ final class Turn {
             name(load, "wait", action).header("Klatch-Proof", first.proof()).header("If-None-Match", first.etag());
         }
         Reply second = request.awaitTurn(() -> {
-            Reply reply;
-            int waits = 0;
-            do {
+            Reply reply = first;
+            for (int waits = 0; waits < MAX_WAITS && reply != null && isBusy(reply); waits++) {
                 reply = request.sendWithCheck(load, true, engine.client()::awaitTurn);
-            } while (reply != null && isBusy(reply) && ++waits < MAX_WAITS);
+            }
             return reply;
         });
         if (second == null) {
