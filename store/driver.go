@@ -6,6 +6,7 @@ import (
 	"maps"
 	"path"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -14,6 +15,12 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/telemetry/health"
+)
+
+// These match what an environment file or a container's settings pass on, where a shell would have replaced it.
+var (
+	quoted     = regexp.MustCompile(`^["'\p{Pi}]`)
+	unexpanded = regexp.MustCompile(`^(\$|%\w+%)`)
 )
 
 // Connector opens the store identified by a URL.
@@ -162,6 +169,14 @@ func Parse(url string) (Connector, error) {
 	if name := imports[scheme]; found && name != "" {
 		return nil, fmt.Errorf("%w: the %s driver is not linked: add import _ %q",
 			ErrInvalid, scheme, path.Join(here, name))
+	}
+	if quoted.MatchString(url) {
+		return nil, fmt.Errorf("%w: the URL begins with a quote, which only a shell removes: leave the quotes out",
+			ErrInvalid)
+	}
+	if unexpanded.MatchString(url) {
+		return nil, fmt.Errorf("%w: the store is a variable that nothing has expanded: "+
+			"give the URL itself, or set it in a shell, without single quotes", ErrInvalid)
 	}
 	schemes := slices.Sorted(maps.Keys(drivers))
 	if !found { // do not quote the text, which may contain a password

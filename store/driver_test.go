@@ -29,3 +29,22 @@ func TestParseNamesMissingDriverImport(t *testing.T) {
 		}
 	}
 }
+
+func TestParseNamesWhatAShellWouldHaveReplaced(t *testing.T) {
+	const quote, variable = "begins with a quote", "a variable that nothing has expanded"
+	for url, want := range map[string]string{
+		`"postgres://ann:hunter2@db/shop"`: quote,
+		`'postgres://ann:hunter2@db/shop'`: quote,
+		`“memory:”`:                        quote,
+		"$DATABASE_URL":                    variable,
+		"$(DATABASE_URL)":                  variable,
+		"%DATABASE_URL%":                   variable,
+		"${URL:-postgres://a:hunter2@db}":  variable,
+	} {
+		_, err := store.Parse(url)
+		if !errors.Is(err, store.ErrInvalid) || !strings.Contains(err.Error(), want) ||
+			strings.Contains(err.Error()+store.Redact(url), "hunter2") {
+			t.Errorf("Parse(%q) = %v, want ErrInvalid containing %q, and no password", url, err, want)
+		}
+	}
+}

@@ -230,6 +230,8 @@ func TestRunGivesOneErrorAndStartsNothing(t *testing.T) {
 		{"KLATCH_MEMROY=1GiB", "echo", 2, "KLATCH_MEMORY"},
 		{"KLATCH_STORE=", "echo", 2, "--store"},
 		{"KLATCH_STORE=mysql://ann:hunter2@db/shop", "echo", 2, `no driver for "mysql"`},
+		{`KLATCH_STORE="postgres://ann:hunter2@127.0.0.1:1/shop"`, "echo", 2, "begins with a quote"},
+		{"KLATCH_STORE=$DATABASE_URL", "echo", 2, "nothing has expanded"},
 		{"", "--store postgres://ann:hunter2@db/shop echo", 2, "put the whole URL in KLATCH_STORE"},
 		{postgres, "echo", 2, "KLATCH_SECRET is not set"},
 		{postgres + " KLATCH_SECRET=hunter2", "echo", 2, "KLATCH_SECRET needs at least 32"},

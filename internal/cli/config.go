@@ -66,6 +66,7 @@ func ReadConfigTexts(cmd *cobra.Command, schema config.Schema) (config.Config, m
 		cfg.ClusterSecret = secret.Variable(os.Getenv(secret.VariableName))
 		cfg.StorePassword = config.Secret(os.Getenv(storePasswordEnv))
 		problems = append(problems, takeURLPassword(cmd.Flags(), cfg, contents.Merged))
+		problems = append(problems, refuseRelativeSQLiteURL(contents.Merged["store.url"]))
 		return append(problems, unreadable, refuseEmptyFlag(cmd.Flags(), "config"))
 	}, contents.Merged)
 	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() { // a pipe can be read only once

@@ -26,6 +26,9 @@ func init() {
 const whereCredentials = "set KLATCH_STORE_USER, and KLATCH_STORE_PASSWORD or KLATCH_STORE_PASSWORD_FILE; " +
 	"in a Go program set klatch.Config.Store to postgres://USER:PASSWORD@HOST/DATABASE"
 
+// whereLogin is whereCredentials for a refused login. A password in KLATCH_STORE rules out the other variables.
+const whereLogin = "correct the URL in KLATCH_STORE if it has a password, or else " + whereCredentials
+
 // connector opens the store identified by a URL.
 type connector struct {
 	url     string // without a password
@@ -40,6 +43,10 @@ func parse(url string) (store.Connector, error) {
 	if hasPassword(rest) {
 		return nil, fmt.Errorf("%w: the URL must not hold a password, which logs and process lists would show: "+
 			"put the whole URL in KLATCH_STORE, or %s", store.ErrInvalid, whereCredentials)
+	}
+	if hasStrayAt(rest) {
+		return nil, fmt.Errorf("%w: an @ after the ? could end a password or be part of a parameter: "+
+			"in a password write / as %%2F and ? as %%3F, and in a parameter write @ as %%40", store.ErrInvalid)
 	}
 	if rest == "" {
 		return nil, fmt.Errorf("%w: use postgres://HOST/DATABASE", store.ErrInvalid) // the text may be a password
@@ -78,6 +85,19 @@ func hasPassword(rest string) bool {
 	address := portAndQuery.ReplaceAllString(rest, "")
 	login := address[:strings.LastIndex(address, "@")+1]
 	return strings.Contains(login, ":") || strings.Contains(strings.ToLower(rest), "password=")
+}
+
+// freeText matches the parameters whose value may have an @: names, paths, locales and an application's own settings.
+var freeText = regexp.MustCompile(`^(?i)(user|role|session_authorization|dbname|database|host|options|search_path|` +
+	`\w*application_name|passfile|service\w*|ssl\w+|krb\w+|lc_\w+|\w+\.[\w.]+)=`)
+
+// hasStrayAt reports whether a URL has an @ in any other parameter. In ann:123/ab?x=1@db, it ends a password, which
+// the driver would take for a port, a database and a parameter.
+func hasStrayAt(url string) bool {
+	_, query, _ := strings.Cut(url, "?")
+	return slices.ContainsFunc(strings.Split(query, "&"), func(parameter string) bool {
+		return strings.Contains(parameter, "@") && !freeText.MatchString(parameter)
+	})
 }
 
 // Open implements store.Connector.

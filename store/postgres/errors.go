@@ -126,9 +126,9 @@ func notConnected(conn *pgx.ConnConfig, err error) error {
 	case strings.Contains(refusal.Message, "unsupported startup parameter"): // PgBouncer has one code for all errors
 		advice = "PgBouncer refuses a setting in the URL: remove it, and use ALTER ROLE " + user + " SET instead"
 	case refusal.Code == codeWrongPassword:
-		advice = "wrong user or password: " + whereCredentials
+		advice = "wrong user or password: " + whereLogin
 	case strings.HasPrefix(refusal.Code, classAuthorization):
-		advice = "the server rejects this user: check pg_hba.conf, and " + whereCredentials
+		advice = "the server rejects this user: check pg_hba.conf, and " + whereLogin
 	case refusal.Code == codeNoDatabase:
 		advice = fmt.Sprintf("the database does not exist: run this as an administrator: CREATE DATABASE %s OWNER %s",
 			database, user)

@@ -2,15 +2,20 @@ package postgres
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/pgtest"
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/postgres/databaseurl"
 )
 
 func TestOpenExplainsMisconfiguration(t *testing.T) {
@@ -138,6 +143,41 @@ func TestParseTellsAPasswordFromAUserWithAnAtSign(t *testing.T) {
 	} {
 		if _, err := store.Parse(url); err != nil {
 			t.Errorf("Parse(%q) = %v, want no error", url, err)
+		}
+	}
+}
+
+func TestARefusedLoginNamesEachPlaceOfThePassword(t *testing.T) {
+	for _, code := range []string{codeWrongPassword, classAuthorization + "000"} {
+		err := notConnected(&pgx.ConnConfig{}, &pgconn.PgError{Code: code})
+		for _, want := range []string{"correct the URL in KLATCH_STORE if it has a password", "KLATCH_STORE_PASSWORD"} {
+			if !strings.Contains(err.Error(), want) {
+				t.Errorf("code %s: got %v, want %q in it", code, err, want)
+			}
+		}
+	}
+}
+
+func TestParseRefusesAPasswordThatLooksLikeParameters(t *testing.T) {
+	for url, refused := range map[string]bool{
+		"postgres://ann:123/ab?x=hunter2@db/shop":                    true,
+		"postgres://ann:123/ab?x=hunter2@db":                         true,
+		"postgres://ann:123/ab?x=1&hunter2@db:5432/shop?pool=5":      true,
+		"postgres://ann@server:123/ab?x=hunter2@db/shop?ssl=true":    true,
+		"postgres://ann:p@hunter2/w?x=1@db/shop":                     true,
+		"postgres://ann:123%2Fab%3Fx=hunter2@db/shop":                false,
+		"postgres://ann:hunter2@db:5432/shop?x=a%40b":                false,
+		"postgres://db:5432/shop?user=ann@server&password=a@hunter2": false,
+		"postgres://db:5432/shop?role=ann@corp&shop.owner=ann@corp":  false,
+		"postgres://db:5432/shop?sslmode=disable&passfile=/a@b/c":    false,
+	} {
+		converted, _ := databaseurl.Convert(url)
+		_, err := store.Parse(converted)
+		if (err != nil) != refused || refused && !strings.Contains(err.Error(), "%2F") {
+			t.Errorf("%s: got %v, want advice on escapes = %t", url, err, refused)
+		}
+		if shown := fmt.Sprint(err, store.Redact(converted)); strings.Contains(shown, "hunter2") {
+			t.Errorf("%s: got %q, want no password", url, shown)
 		}
 	}
 }

@@ -31,4 +31,14 @@ if (!process.execve) {
   console.error(`klatch: this launcher needs Node.js 26 or later: upgrade, or run ${program} directly`);
   process.exit(1);
 }
-process.execve(program, [program, ...process.argv.slice(2)], process.env);
+try {
+  process.execve(program, [program, ...process.argv.slice(2)], process.env);
+} catch (error) {
+  const { code, message } = /** @type {NodeJS.ErrnoException} */ (error);
+  console.error(
+    code === "EACCES"
+      ? `klatch: ${program} is not executable: run chmod +x on it, or install on a file system without noexec`
+      : `klatch: cannot start the program: ${message}. Install the dependencies again.`,
+  );
+  process.exit(1);
+}

@@ -45,6 +45,13 @@ func TestInstallWithNpmSelectsThePlatform(t *testing.T) {
 	p.wantOneError(fmt.Sprintf(on, "darwin"), "is missing: install the dependencies on this platform")
 	p.wantOneError(`node --import 'data:text/javascript,delete process.execve' node_modules/.bin/klatch`,
 		"needs Node.js 26")
+	for _, c := range []struct{ damage, want string }{
+		{"truncate -s 0", "cannot start the program"},
+		{"chmod -x", "is not executable"},
+	} {
+		p.sh(c.damage + " node_modules/klatch-server-*/klatch")
+		p.wantOneError("node_modules/.bin/klatch", c.want)
+	}
 }
 
 func TestInstallWithPipSelectsThePlatform(t *testing.T) {
