@@ -2,7 +2,9 @@ package node
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
+	"sync"
 	"time"
 
 	"go.uber.org/zap"
@@ -15,9 +17,9 @@ import (
 // come back until its peers have ended each again, which can take minutes. So it starts with a peer's journal.
 
 const (
-	// journalTimeout limits the wait for one peer's journal.
+	// journalTimeout limits the wait for a journal.
 	journalTimeout = 3 * time.Second
-	// journalPeers is how many peers a node tries.
+	// journalPeers is how many peers a node asks at once, since one may hang.
 	journalPeers = 2
 )
 
@@ -32,14 +34,20 @@ func (s *services) serveJournal(context.Context, struct{}) (journal.Copy, error)
 func (s *services) copyJournal(ctx context.Context) {
 	peers := cluster.Ready(s.publisher.Cluster)
 	rand.Shuffle(len(peers), func(i, j int) { peers[i], peers[j] = peers[j], peers[i] })
+	ctx, cancel := context.WithTimeout(ctx, journalTimeout)
+	defer cancel()
+	var calls sync.WaitGroup
+	var first sync.Once
 	for _, peer := range peers[:min(len(peers), journalPeers)] {
-		ctx, cancel := context.WithTimeout(ctx, journalTimeout)
-		copied, err := cluster.Call(ctx, s.publisher.Cluster, peer, journalMethod, struct{}{})
-		cancel()
-		if err == nil {
-			s.sessions.Logouts().Prepend(copied)
-			return
-		}
-		s.logger.Info("could not copy the recent logouts of a peer", zap.Error(err))
+		calls.Go(func() {
+			copied, err := cluster.Call(ctx, s.publisher.Cluster, peer, journalMethod, struct{}{})
+			if err == nil {
+				first.Do(func() { s.sessions.Logouts().Prepend(copied) })
+				cancel()
+			} else if !errors.Is(ctx.Err(), context.Canceled) {
+				s.logger.Info("could not copy the recent logouts of a peer", zap.Error(err))
+			}
+		})
 	}
+	calls.Wait()
 }

@@ -157,7 +157,7 @@ func TestWarmUpDelaysReadinessLittle(t *testing.T) {
 		fault    func(*site)
 		most     time.Duration
 	}{
-		"idle cluster": {0, func(*site) {}, warmUpPeerTimeout / 10}, // one call, and no timeout
+		"idle cluster": {0, func(*site) {}, warmUpPeerTimeout / 5}, // two calls with a handshake, and no timeout
 		"stalled store": {1, func(s *site) {
 			s.db.Inject(fake.Get, func(op *fake.Op) error {
 				if op.Key.Kind == proto.KindSession || len(op.Keys) > 0 && op.Keys[0].Kind != proto.KindNode {

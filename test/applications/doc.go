@@ -41,6 +41,8 @@
 //	stream=ID           waits after the first byte of the response
 //	redirect=1          redirects to /app
 //
+// ADVICE has a setting that klatch session conflicts has printed. Its paths are then locked in place of /locked.
+//
 // # Spring Session
 //
 // The Spring Boot application also runs on Spring Session, and its handlers also run on WebFlux; see [SpringSession].

@@ -34,7 +34,8 @@ const javaOptions = "JAVA_TOOL_OPTIONS=-XX:TieredStopAtLevel=1 -XX:+UseSerialGC 
 type site struct {
 	application Application
 	mode        string
-	noTurns     bool // its actions overlap, as they do after a turn has been lost
+	noTurns     bool   // its actions overlap, as they do after a turn has been lost
+	advice      string // a printed setting for lock paths, which replaces that for /locked
 	url         string
 	servers     []*Server
 	env         []string // of the servers
@@ -60,6 +61,9 @@ func (s *site) start(t *testing.T, settings map[string]string) {
 		settings["session.mode"] = s.mode
 		settings["session.exclusive"] = "/locked/"
 		settings["session.lock-wait"] = "15s" // as in the clients
+	}
+	if s.advice != "" {
+		s.paste(settings)
 	}
 	if s.noTurns {
 		settings["session.turns"] = "off"

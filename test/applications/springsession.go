@@ -60,8 +60,8 @@ func stackCommand(t testing.TB, s *Server, stack string, jars []string) *exec.Cm
 		const ownThreads = 2 // Jetty takes its acceptor and its selector from the pool
 		classes = "applications/java"
 		args = []string{
-			"application.BootApplication",
-			"--klatch.lock-paths=/locked", "--klatch.request-uri-ignore-pattern=/style[.]css",
+			"-Dklatch.lock-paths=/locked", "application.BootApplication",
+			"--klatch.request-uri-ignore-pattern=/style[.]css",
 			fmt.Sprint("--server.jetty.threads.max=", ownThreads+cmp.Or(s.Workers, tomcatThreads)),
 		}
 	}

@@ -140,7 +140,7 @@ test("a reload forgets the reads, and observes the next ones", async (t) => {
   ]) {
     await browser.visit(set({ a: 1, c: 0 }));
     const finish = await browser.begin(
-      inOrder(...steps, () => browser.visit(set({ a: 2 })), set({ c: 1 })),
+      inOrder(...steps, () => browser.visit(set({ a: 2 }), "/", "POST"), set({ c: 1 })),
       "/",
       "POST",
     );
@@ -174,7 +174,7 @@ test("a request's second save does not merge with what followed its first", asyn
   const browser = (await startSite(t, node)).browser();
   await browser.visit(set({ a: 0 }));
   const finish = await browser.begin(
-    inOrder(set({ a: 1 }), save, () => browser.visit(copyAToB), set({ a: 2 })),
+    inOrder(set({ a: 1 }), save, () => browser.visit(copyAToB, "/", "POST"), set({ a: 2 })),
     "/",
     "POST",
   );
@@ -414,13 +414,13 @@ test("a save names its framework, method and route", async (t) => {
 test("conflicts are logged: in each minute, each text once, and at most ten", async (t) => {
   const site = await startSite(t, node);
   const add = (name) => (req) => req.session[name]++;
-  const race = (name) => overlap(site, { [name]: 0 }, add(name), add(name));
+  const race = (name) => overlap(site, { [name]: 0 }, add(name), add(name), "GET");
   await race("cart");
   await race("cart");
   const derive = (req) => (req.session.total = req.session.cart);
   for (const method of ["GET", "POST"]) await overlap(site, { cart: 0 }, add("cart"), derive, method);
   assert.equal(site.warnings.length, 3, site.warnings.join("\n"));
-  assert.match(site.warnings[0], /POST \/.*cart/);
+  assert.match(site.warnings[0], /GET \/.*cart/);
   for (const name of "abcdefghi") await race(name);
   assert.equal(site.warnings.length, 10);
 

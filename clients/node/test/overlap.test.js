@@ -143,9 +143,9 @@ for (const plain of [false, true]) {
         // If the middleware has replaced the ID, there is one session, and so one cart, as on a stock store.
         const hasOneSession = user && !plain && step === keepsId;
         if (hasOneSession) {
-          const sessions = [await first.values(), await second.values()];
-          const used = sessions.filter((values) => Object.keys(values).length > 0);
-          assert.deepEqual(used, [{ cart: 1, userId: "twice" }]);
+          assert.deepEqual([await first.values(), await second.values()], Array(2).fill({ cart: 1, userId: "twice" }));
+          await first.visit(set({ cart: 0 }));
+          assert.equal((await second.values()).cart, 0);
         }
         for (const { status } of [...responses, await third.visit(step)]) assert.equal(status, 200);
         for (const browser of hasOneSession ? [third] : [first, second, third]) {

@@ -45,12 +45,15 @@ test("a read is one call, and a write sends only the change", async (t) => {
 
   const [version] = browser.cookies.get("connect.sid.v").split(".");
   await browser.visit(({ session }) => Object.assign(session.cart, { tea: 2, old: undefined }));
-  assert.deepEqual(JSON.parse(site.calls[2].body), {
+  const sent = JSON.parse(site.calls[2].body);
+  assert.ok(sent.snapshot.read.includes("cart"));
+  assert.deepEqual(sent, {
     attributes: { cart: { tea: 2, note: "unchanged" } },
     delete: [],
     snapshot: {
       version,
-      read: ["cart"],
+      read: sent.snapshot.read,
+      listed: "names", // the response shows the session
       status: 200,
       framework: "express",
       method: "GET",

@@ -4,6 +4,7 @@ SESSIONS selects the session engine: klatch (the default), memory, redis (needs 
 django-redis and SENTINELS), or database (needs psycopg, DATABASE_URL and "python app.py migrate").
 """
 
+import ast
 import json
 import logging
 import os
@@ -30,6 +31,7 @@ def session_settings(engine):
         case "klatch":
             middleware = "klatch.django.SessionMiddleware"
             options = {"APPLICATION": routes.APPLICATION, "LOCK_PATHS": ["/locked"]}
+            options |= ast.literal_eval("{" + os.environ.get("ADVICE", "") + "}")
             chosen = {"SESSION_ENGINE": "klatch.django", "KLATCH": options}
         case "memory":  # the default cache is LocMemCache
             chosen = {"SESSION_ENGINE": "django.contrib.sessions.backends.cache"}
@@ -172,6 +174,7 @@ urlpatterns = [
     path("logout", logout),
     path("style.css", lambda request: HttpResponse()),
     path("renew", renew),
+    re_path(r"^remote/(?:add|pay)$", remote),
     re_path(r"^(?:locked/)?remote(?:/.+)?$", remote),
     path("tokens", lambda request: HttpResponse(oauth.expire_tokens(request.session, request.GET))),
     re_path(r"^(?:locked/)?api$", call_api),

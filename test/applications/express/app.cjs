@@ -42,7 +42,8 @@ function sessions() {
   const { KlatchStore } = require("../../../clients/node");
   const application = APPLICATION || "default";
   if (SESSIONS === "plain") return require("express-session")({ ...options, store: new KlatchStore({ application }) });
-  klatchStore = new KlatchStore({ application, lockPaths: ["/locked"] });
+  const advice = require("node:vm").runInThisContext(`({ ${process.env.ADVICE ?? ""} })`);
+  klatchStore = new KlatchStore({ application, lockPaths: ["/locked"], ...advice });
   return klatchStore.middleware(options);
 }
 

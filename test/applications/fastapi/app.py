@@ -24,7 +24,7 @@ if routes.SESSIONS == "klatch":
         secret_key=routes.SECRET_KEY,
         application=routes.APPLICATION,
         user="_user_id",
-        lock_paths=["/locked"],
+        lock_paths=routes.lock_paths("lock_paths="),
         exempt_paths=["/readyz", "/style.css"],
     )
 elif routes.SESSIONS == "cookie":

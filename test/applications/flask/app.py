@@ -19,7 +19,7 @@ if routes.SESSIONS == "klatch":
     from klatch.flask import Klatch, lock, rotate
 
     app.config["KLATCH_APPLICATION"] = routes.APPLICATION
-    app.config["KLATCH_LOCK_PATHS"] = ["/locked"]
+    app.config["KLATCH_LOCK_PATHS"] = routes.lock_paths("KLATCH_LOCK_PATHS = ")
     Klatch(app)
 elif routes.SESSIONS == "cookie":
 

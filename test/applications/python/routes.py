@@ -1,5 +1,6 @@
 """What the Django, Flask and FastAPI applications share. See ../doc.go."""
 
+import ast
 import json
 import logging
 import os
@@ -158,3 +159,9 @@ def random_text(size):
 
 def now():
     return time.time_ns() // 1000
+
+
+def lock_paths(assignment):
+    """Return the paths in ADVICE, which must begin with the framework's assignment."""
+    advice = os.environ.get("ADVICE")
+    return ast.literal_eval(advice.removeprefix(assignment)) if advice else ["/locked"]
