@@ -183,7 +183,7 @@ func (c *requestState) commit(ctx context.Context, s *sessiondb.Session, req ses
 		}
 	}
 	req.Visited = s == c.visited
-	req.Action = actions.IsAction(req.Response.Method)
+	req.Action, req.InTurn = actions.IsAction(req.Response.Method), c.turns.InTurn(s.ID())
 	if err := c.db.Commit(ctx, s, req); err != nil {
 		c.turns.Failed(s.ID(), err)
 		return err

@@ -192,6 +192,7 @@ func (c Call) save(ch *change) error {
 		return err
 	}
 	req.Action = a != nil && !a.IsLink()
+	req.InTurn = req.Action && a.InTurn()
 	if response := &req.Response; response.Method != "" { // a request names no action for another's session
 		plainExpress := response.Framework == "express" && ch.snapshot.Reads.Unknown
 		response.Unlockable = plainExpress || (a == nil && c.cookie.Secret != "")

@@ -152,6 +152,20 @@ func TestQuietRouteRefusesAnEqualIncrementAndTakesTurnsAgain(t *testing.T) {
 	})
 }
 
+func TestEqualNewAttributeIsRefusedUnlessTheRequestIsAQuery(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.waitBehind(r.start(`{}`), "/query", "/query", 16)
+		for path, want := range map[string]int{"/query": 200, "/add": 409} {
+			cookie := r.start(`{"a":1}`)
+			slow := r.expect(200, "GET", current, "", cookie, action(1, path))
+			body := slow.naming(`"attributes":{"list":["tea"]}`, `,"attributes":{"a":1},"read":["list"]`)
+			r.expect(200, "POST", save, body, cookie, action(2, path))
+			r.expect(want, "POST", save, body, cookie, action(1, path), slow.echo(turnHeader))
+		}
+	})
+}
+
 func TestExemptRouteNeitherWaitsNorBlocksButIsValidated(t *testing.T) {
 	r := newRig(t)
 	patterns, _ := races.ParsePatterns([]string{"POST /räume/:id"})

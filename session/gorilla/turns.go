@@ -48,6 +48,7 @@ func (v *view) commit(
 	ctx context.Context, db *sessiondb.Manager, turns *sessionhttp.Turns, req sessiondb.Request,
 ) error {
 	changed := v.session.Pending()
+	req.InTurn = turns.InTurn(v.session.ID())
 	err := db.Commit(ctx, v.session, req)
 	if err != nil {
 		turns.Failed(v.session.ID(), err)

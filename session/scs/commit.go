@@ -276,7 +276,8 @@ func (c *commit) apply(current *sessiondb.Session, response rules.Response) (app
 	var keys []string
 	keys, result.Result, result.refusal = c.db.ValidateDecoded(rules.DecodedSave{
 		Snapshot: snapshot.values, Own: c.own.values, Latest: latest.values, Version: current.Version(),
-		Response: response, Action: c.turns.IsAction(), AfterAction: current.ChangedByActionSince(c.known.version),
+		Response: response, Action: c.turns.IsAction(), InTurn: c.turns.InTurn(current.ID()),
+		AfterAction: current.ChangedByActionSince(c.known.version),
 	})
 	if result.refusal != nil {
 		return result, nil //nolint:nilerr // see applied.refusal

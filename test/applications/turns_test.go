@@ -273,12 +273,18 @@ func knowsItsResponse(in integration) bool { return !strings.HasPrefix(in.sessio
 func followTwoLinks(v *shopper) {
 	word := newWord()
 	link := route{path: func() string { return "/remote/" + word }, handle: addItem("cart"), isLink: true}
-	for round := range 4 + 5 {
+	for loser := range 2 { // so that each server learns
 		v.set(serialtest.State{"cart": "{}"})
-		v.sent += round // so that each server gets to be second
-		if clicks := v.sendAtOnce(link, 2).completeAll(); round >= 4 {
-			v.countLost("cart", clicks...)
-		}
+		v.sent = 0
+		clicks := v.sendAtOnce(link, 2)
+		begun := clicks.gather(timeToQueue)
+		slices.SortFunc(begun, func(a, b action) int { return (a.n - b.n) * (2*loser - 1) })
+		v.completeEach(begun)
+		clicks.completeAll()
+	}
+	for range 5 {
+		v.set(serialtest.State{"cart": "{}"})
+		v.countLost("cart", v.sendAtOnce(link, 2).completeAll()...)
 	}
 }
 
@@ -320,6 +326,7 @@ func locksPaths(in integration) bool { return in.merges() && !in.application.onW
 // Only the payment's path is locked. The addition waits for it all the same.
 func addBesideLockedPayment(v *shopper) {
 	add := v.newRoute(addItem("cart"))
+	v.set(serialtest.State{"cart": "{}"})
 	pay := v.teach(route{path: func() string { return "/locked/remote" }, handle: addItem("cart")})
 	v.overtake(v.begin(pay, 1), add)
 	v.countLost("cart", 0, 1)
@@ -516,7 +523,10 @@ func mutate(mutations int) func(*shopper) {
 // the framework hides its reads.
 func saveWidgets(v *shopper) {
 	widgets := []string{"clock", "mail", "news", "stocks", "tasks", "weather"}
-	save := v.newRoute(func(r *remote, n int) { r.Set(widgets[max(n, -n)%len(widgets)], strconv.Itoa(n)) })
+	save := v.newRoute(func(r *remote, n int) {
+		r.Get("cart") // otherwise Starlette's "if session:" has read which attributes exist
+		r.Set(widgets[max(n, -n)%len(widgets)], strconv.Itoa(n))
+	})
 	var succeeded []int
 	if v.known && v.in.merges() {
 		v.wantNoWait(func() { succeeded = v.completeEach(v.sendAtOnce(save, len(widgets)).meet()) })
@@ -536,6 +546,7 @@ type cost struct{ calls, writes int }
 // A page takes no turn, so an action must cost as much as a page with the same handler. Only one that changes nothing
 // has to return its turn with a call, until its route is quiet.
 func compareCost(v *shopper) {
+	v.get("cart") // a guest's second request is recorded
 	for name, handle := range map[string]handler{"change": addItem("cart"), "read": readCart} {
 		to := v.newRoute(handle)
 		if name == "read" {

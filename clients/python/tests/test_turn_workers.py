@@ -11,6 +11,7 @@ import sys
 import tempfile
 import threading
 import unittest
+import wsgiref.simple_server
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from unittest import mock
@@ -155,7 +156,8 @@ class PlacesTests(unittest.TestCase):
             self.assertEqual([self.count_places(environ), self.count_places(environ)], [1, 1])
 
     def test_servers_without_a_pool_have_no_limit(self):
-        for environ in (None, {"wsgi.multithread": True, "SERVER_SOFTWARE": "Werkzeug/3.1"}):
+        servers = ("Werkzeug/3.1", wsgiref.simple_server.software_version)
+        for environ in (None, *({"wsgi.multithread": True, "SERVER_SOFTWARE": server} for server in servers)):
             self.assertEqual(self.count_places(environ), 50)
 
     def test_uwsgi_counts_processes_and_threads(self):

@@ -11,7 +11,8 @@ import (
 // It names no value for session.independent, because a conflict does not reveal whether that is safe: the attribute may
 // be a CSRF token.
 const Advice = `Actions such as POSTs take turns, so a few conflicts are normal: a slow request has overrun its turn,
-or a route has taken none. Do not lock the path of an upload, a long poll or the logout.
+or a route has taken none. If a listed path is an upload, a long poll or the logout, leave it out,
+and lock only the lines that use the attribute.
 
 Only for a timestamp or a hint, add the attribute to the setting session.independent instead of locking.
 Its concurrent changes are then lost silently. Never do so for anything that decides access
@@ -20,7 +21,7 @@ or prices, for a CSRF token, or for the security context.
 For details, see docs/topics/concurrent-requests.md#find-the-races.`
 
 // WaitAdvice accompanies every list of waits.
-const WaitAdvice = `Waits are normal: each has kept two requests of one visitor from losing a change.
+const WaitAdvice = `Waits are normal: they keep two requests of one visitor from losing a change.
 If a route such as a long poll delays others, add it to the nodes' setting session.no-wait.`
 
 // Race describes a cluster's recent conflicts over one attribute.

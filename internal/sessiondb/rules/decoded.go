@@ -25,6 +25,7 @@ type DecodedSave struct {
 	Version  proto.Version  // of Latest
 
 	Action      bool // see Request.Action
+	InTurn      bool // see Request.InTurn
 	AfterAction bool // an action has really changed the session since Snapshot
 
 	Response Response
@@ -58,7 +59,8 @@ func (r Rules) ValidateDecoded(save DecodedSave) (keys []string, _ Result, err e
 	records := Chain{{Value: NewRevision(proto.Key{}, record)}}
 	req := Proposal{View: NewView(records[0])}
 	req.View.edit = made
-	req.Request = Request{Snapshot: snapshot, Response: save.Response, Conflict: save.Conflict, Action: save.Action}
+	req.Request = Request{Snapshot: snapshot, Response: save.Response, Conflict: save.Conflict}
+	req.Action, req.InTurn = save.Action, save.InTurn
 
 	var v Verdict
 	switch {

@@ -20,6 +20,8 @@ type Request struct {
 	Response Response
 	// Action means that the request has named itself as an action, which protects its real changes; see action.go.
 	Action bool
+	// InTurn means that the action is none of a page's parallel queries, which may all cache the same new attribute.
+	InTurn bool
 
 	// IfMatch is the required session version. Zero matches any version.
 	IfMatch proto.Version

@@ -20,7 +20,7 @@ from wsgiref.types import WSGIEnvironment
 from ..client.waiting import current_waiter
 
 # The development servers of Flask and Django, which start a thread for each request.
-_UNLIMITED_SERVERS = ("Werkzeug/", "WSGIServer/")
+_UNLIMITED_SERVERS = ("Werkzeug/", "WSGIServer")
 _THREADS_OPTION = re.compile(r"--threads[= ]+(\d+)")
 _CONFIG_OPTION = re.compile(r"(?:^| )(?:-c|--config)[= ]+(\S+)")
 _THREADS_SETTING = re.compile(rb"^threads *= *(\d+)\s*(?:#|$)", re.MULTILINE)
