@@ -74,7 +74,8 @@ func (s *site) paste(settings map[string]string) {
 func (s *site) awaitAdvice(t *testing.T) (setting, block string) {
 	n := s.nodes[0]
 	testcluster.Eventually(t, func() error {
-		list := testcluster.Output(t, n.Command("session", "conflicts", "--admin", n.Admin, "--token-file", "admin.token"))
+		cmd := n.Command("session", "conflicts", "--admin", n.Admin, "--token-file", "admin.token")
+		list := testcluster.Output(t, cmd)
 		match := printedAdvice.FindStringSubmatch(list)
 		if match == nil || strings.Contains(match[2], "not known yet") {
 			return fmt.Errorf("no advice in %s", list)

@@ -110,7 +110,11 @@ func TestOverlaps(t *testing.T) {
 			}
 
 			run("CartTotal", in.testCartTotal)
-			run("PasswordReset", testPasswordReset)
+			resets := allResets
+			if in.application.onSpringSession() { // which can only delete the attributes that a request has seen
+				resets = resets[:2]
+			}
+			run("PasswordReset", func(t *testing.T, s *site) { resetWithoutLogin(t, s, resets) })
 			run("PasswordResetAcrossLogin", testPasswordResetAcrossLogin)
 			run("SlowCartPage", testSlowCartPage)
 			if !in.stock() {
@@ -232,23 +236,27 @@ func testDifferentAttributes(t *testing.T, s *site) {
 
 // /forgot sets the account and its code, and resets "verified". /code checks the code, and sets "verified". Mallory
 // sends the code for his own account together with /forgot for Ann's.
-func testPasswordReset(t *testing.T, s *site) {
-	resetDuringVerifications(t, s, map[string][]string{
+func testPasswordReset(t *testing.T, s *site) { resetWithoutLogin(t, s, allResets) }
+
+var allResets = []string{"set verified false", "delete verified", "clear"}
+
+func resetWithoutLogin(t *testing.T, s *site, resets []string) {
+	resetDuringVerifications(t, s, resets, map[string][]string{
 		"get": {"get account", "get code", "set verified true"},
 		"pop": {"get account", "pop code", "set verified true"},
 	})
 }
 
 func testPasswordResetAcrossLogin(t *testing.T, s *site) {
-	resetDuringVerifications(t, s, map[string][]string{
+	resetDuringVerifications(t, s, allResets, map[string][]string{
 		"rotate": {"get account", "get code", "rotate USER", "set verified true"},
 		"login":  {"get account", "get code", "set verified true", "login USER"},
 	})
 }
 
 // resetDuringVerifications tries each kind of reset at each position of each handler for /code.
-func resetDuringVerifications(t *testing.T, s *site, handlers map[string][]string) {
-	for _, reset := range []string{"set verified false", "delete verified", "clear"} {
+func resetDuringVerifications(t *testing.T, s *site, resets []string, handlers map[string][]string) {
+	for _, reset := range resets {
 		for name, verify := range handlers {
 			t.Run(reset+","+name, func(t *testing.T) {
 				for position := range len(verify) + 2 {

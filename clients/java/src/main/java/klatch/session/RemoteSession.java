@@ -237,9 +237,8 @@ public final class RemoteSession {
         Write write = changes.prepare(withContent);
         if (write != null) {
             boolean outdated = write.needsContent && !withContent;
-            write.outcome = outdated
-                    ? Outcome.OUTDATED
-                    : judge(changes, write, sendChanges(changes, write), withContent);
+            write.outcome =
+                    outdated ? Outcome.OUTDATED : judge(changes, write, sendChanges(changes, write), withContent);
         }
         return write;
     }
