@@ -66,7 +66,11 @@ func (goApplication) serve(m *member, b *browser, p page) (err error) {
 		err = handle(r.Context(), session.From(r))
 	})
 	header := http.Header{"Cookie": {"klatch=" + b.cookie}}
-	response, refusal := send(m.Middleware(handler), http.MethodPost, "/", header, nil)
+	method := http.MethodPost
+	if p == (page{}) {
+		method = http.MethodGet // a POST would ask another node for its turn
+	}
+	response, refusal := send(m.Middleware(handler), method, "/", header, nil)
 	if set, err := http.ParseSetCookie(response.Header().Get("Set-Cookie")); err == nil {
 		b.cookie = set.Value
 	}
