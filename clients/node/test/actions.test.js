@@ -120,8 +120,8 @@ testOn(ALL, "a double click pays once, although the browser abandons the first r
 testOn(KLATCH, "queries that only read stop taking turns", async (start) => {
   const shop = await open(start);
   const { site } = shop;
-  await overlap(shop, Array(17).fill(undefined));
-  await untilReturned(site, 17);
+  await overlap(shop, Array(30).fill(undefined)); // 16 of them must wait in vain
+  await untilReturned(site, 30);
   site.calls = [];
   assert.deepEqual(await overlap(shop, Array(6).fill(undefined)), Array(6).fill(200));
   assert.deepEqual([waits(site), returns(site)], [[], []]);

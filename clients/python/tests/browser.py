@@ -48,8 +48,8 @@ class Browser(Client):
     def submit(self, *steps, **options):
         return self.visit(*steps, method="POST", **options)
 
-    def meanwhile(self, *steps):
-        return lambda request: self.visit(*steps)
+    def meanwhile(self, *steps, **options):
+        return lambda request: self.visit(*steps, **options)
 
     def meanwhile_locked(self, *steps):
         """Return a step that sends a page whose changes are protected."""

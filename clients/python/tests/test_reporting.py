@@ -49,8 +49,8 @@ class ReportingTests(SimpleTestCase):
             with self.subTest(method, key=key), self.assertLogs("klatch", "WARNING") as logs:
                 for _ in range(2):
                     browser = Browser(cart=0)
-                    meanwhile = browser.meanwhile_locked if status == 409 else browser.meanwhile
-                    steps = (call("get", "cart"), meanwhile(put(cart=1)), put(**{key: 2}))
+                    other = browser.meanwhile(put(cart=1), method="POST" if status == 409 else "GET")
+                    steps = (call("get", "cart"), other, put(**{key: 2}))
                     browser.visit(*steps, path="/reset/secret/", method=method, want=status)
                 [line] = logs.output
                 self.assertRegex(line, f"{method} /reset/<token>/.*(cart|total)")

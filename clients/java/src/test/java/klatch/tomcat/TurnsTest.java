@@ -218,8 +218,11 @@ class TurnsTest extends ClusterFixture {
         for (int i = 0; i < 6; i++) { // creating an attribute is always a change
             assertEquals(200, post(one + path, steps.apply(i)));
         }
-        for (int i = 0; i < 18; i++) { // a route can be quiet after 16 waits in vain
+        int calm = 0;
+        for (int i = 0; i < 200 && calm < 2; i++) { // 16 waits must arrive in time, and be in vain
+            long waits = relay.count(Relay.WAIT);
             overlap(one + path, steps.apply(i % 6), one + path, steps.apply((i + 1) % 6));
+            calm += relay.count(Relay.WAIT) == waits ? 1 : 0;
         }
         use(stack);
         for (int round = 0; round < 2; round++) {
