@@ -61,7 +61,8 @@ func programNames() (names []string) {
 	var outermost string
 	for more := true; more; {
 		var frame runtime.Frame
-		if frame, more = frames.Next(); strings.HasPrefix(frame.Function, "main.") {
+		frame, more = frames.Next()
+		if strings.HasPrefix(frame.Function, "main.") {
 			outermost = frame.File
 		}
 	}
