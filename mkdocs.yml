@@ -57,6 +57,7 @@ extra:
     repository/CONTRIBUTING/: 0.2
     repository/RELEASING/: 0.2
     contributing/: 0.2
+    releases/: 0.2
 
 # The hooks put the files from outside docs/ under repository/.
 nav:
@@ -110,6 +111,11 @@ nav:
       - reference/platforms.md
   - Project:
       - repository/CHANGELOG.md
+      - Earlier releases:
+          - releases/0.4.0.md
+          - releases/0.3.0.md
+          - releases/0.2.0.md
+          - releases/0.1.0.md
       - Security policy: repository/SECURITY.md
       - Contributors:
           - repository/CONTRIBUTING.md
