@@ -32,7 +32,7 @@ const { userName } = require("./users.js");
 const { Visit } = require("./visit.js");
 
 const PUBLIC_ID = /^[\w-]{27}$/;
-const NO_FASTIFY = "connect-klatch does not support @fastify/session; klatch's changelog lists the alternatives";
+const NO_FASTIFY = "connect-klatch does not support @fastify/session; see klatch's docs/releases/0.2.0.md#removed";
 const WRAPPED =
   "another store passes sessions to this one, so saves are not checked, and a slow request can undo a logout; " +
   "give express-session a KlatchStore, or a subclass of it";
