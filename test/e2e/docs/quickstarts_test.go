@@ -47,6 +47,13 @@ func TestQuickStartReadme(t *testing.T) {
 		return
 	}
 	p := open(t, "README.md")
+
+	// The installation and the settings are those that TestQuickStartDjango uses.
+	django := readFile(t, p.root+"/docs/frameworks/django.md")
+	p.wantContains(django, p.next("sh"))
+	p.wantContains(django, p.next("python"))
+	p.skip("klatch run -- gunicorn", "make test-run and the frameworks' quick starts run such commands")
+
 	p.address = p.find(p.text, `console at <http://(.+?)>`)
 	p.serve(p.next("sh"))
 	p.await(func() error {
@@ -62,8 +69,6 @@ func TestQuickStartReadme(t *testing.T) {
 
 	p.skip("make test", "it is a step of CI")
 	p.wantContains(readFile(t, p.root+"/.ci/run"), "\nstep test make test ")
-
-	p.skip("klatch run -- gunicorn", "make test-run and the frameworks' quick starts run such commands")
 
 	// The Go snippet is the body of the program that TestQuickStartGo runs.
 	body := strings.ReplaceAll("\n"+p.next("go"), "\n", "\n\t")
