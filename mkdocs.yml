@@ -107,6 +107,7 @@ nav:
       - reference/conflicts.md
       - reference/settings.md
       - reference/http-api.md
+      - reference/writing-a-client.md
       - reference/benchmarks.md
       - reference/platforms.md
   - Project:
