@@ -132,32 +132,32 @@
   <exclude-pattern>.*/main/java/klatch/spring/session/WriteAwareWebSession.java</exclude-pattern>
   <exclude-pattern>.*/main/java/klatch/spring/session/package-info.java</exclude-pattern>
   <exclude-pattern>.*/main/java/klatch/tomcat/Applications.java</exclude-pattern>
-  <exclude-pattern>.*/main/java/klatch/tomcat/Attribute.java</exclude-pattern>
-  <exclude-pattern>.*/main/java/klatch/tomcat/Change.java</exclude-pattern>
+  <exclude-pattern>.*/main/java/klatch/manager/Attribute.java</exclude-pattern>
+  <exclude-pattern>.*/main/java/klatch/manager/Change.java</exclude-pattern>
   <exclude-pattern>.*/main/java/klatch/tomcat/CommitHook.java</exclude-pattern>
   <exclude-pattern>.*/main/java/klatch/tomcat/Compatibility.java</exclude-pattern>
-  <exclude-pattern>.*/main/java/klatch/tomcat/Decoder.java</exclude-pattern>
-  <exclude-pattern>.*/main/java/klatch/tomcat/Encoder.java</exclude-pattern>
-  <exclude-pattern>.*/main/java/klatch/tomcat/Exchange.java</exclude-pattern>
-  <exclude-pattern>.*/main/java/klatch/tomcat/FailurePage.java</exclude-pattern>
-  <exclude-pattern>.*/main/java/klatch/tomcat/HealthRegistration.java</exclude-pattern>
-  <exclude-pattern>.*/main/java/klatch/tomcat/History.java</exclude-pattern>
+  <exclude-pattern>.*/main/java/klatch/manager/Decoder.java</exclude-pattern>
+  <exclude-pattern>.*/main/java/klatch/manager/Encoder.java</exclude-pattern>
+  <exclude-pattern>.*/main/java/klatch/manager/Exchange.java</exclude-pattern>
+  <exclude-pattern>.*/main/java/klatch/manager/FailurePage.java</exclude-pattern>
+  <exclude-pattern>.*/main/java/klatch/manager/HealthRegistration.java</exclude-pattern>
+  <exclude-pattern>.*/main/java/klatch/manager/History.java</exclude-pattern>
   <exclude-pattern>.*/main/java/klatch/tomcat/KlatchManager.java</exclude-pattern>
-  <exclude-pattern>.*/main/java/klatch/tomcat/KlatchSession.java</exclude-pattern>
+  <exclude-pattern>.*/main/java/klatch/manager/SharedSession.java</exclude-pattern>
   <exclude-pattern>.*/main/java/klatch/tomcat/KlatchValve.java</exclude-pattern>
-  <exclude-pattern>.*/main/java/klatch/tomcat/Listeners.java</exclude-pattern>
-  <exclude-pattern>.*/main/java/klatch/tomcat/LockWaiters.java</exclude-pattern>
-  <exclude-pattern>.*/main/java/klatch/tomcat/LockedBlocks.java</exclude-pattern>
-  <exclude-pattern>.*/main/java/klatch/tomcat/SessionCache.java</exclude-pattern>
-  <exclude-pattern>.*/main/java/klatch/tomcat/SessionCookies.java</exclude-pattern>
+  <exclude-pattern>.*/main/java/klatch/manager/Listeners.java</exclude-pattern>
+  <exclude-pattern>.*/main/java/klatch/manager/LockWaiters.java</exclude-pattern>
+  <exclude-pattern>.*/main/java/klatch/manager/LockedBlocks.java</exclude-pattern>
+  <exclude-pattern>.*/main/java/klatch/manager/SessionCache.java</exclude-pattern>
+  <exclude-pattern>.*/main/java/klatch/manager/SessionCookies.java</exclude-pattern>
   <exclude-pattern>.*/main/java/klatch/tomcat/SessionNotes.java</exclude-pattern>
-  <exclude-pattern>.*/main/java/klatch/tomcat/State.java</exclude-pattern>
-  <exclude-pattern>.*/main/java/klatch/tomcat/StoredSession.java</exclude-pattern>
+  <exclude-pattern>.*/main/java/klatch/manager/State.java</exclude-pattern>
+  <exclude-pattern>.*/main/java/klatch/manager/StoredSession.java</exclude-pattern>
   <exclude-pattern>.*/main/java/klatch/tomcat/UserSession.java</exclude-pattern>
   <exclude-pattern>.*/main/java/klatch/tomcat/UserSessions.java</exclude-pattern>
-  <exclude-pattern>.*/main/java/klatch/tomcat/VaadinLocks.java</exclude-pattern>
-  <exclude-pattern>.*/main/java/klatch/tomcat/View.java</exclude-pattern>
-  <exclude-pattern>.*/main/java/klatch/tomcat/Views.java</exclude-pattern>
+  <exclude-pattern>.*/main/java/klatch/manager/VaadinLocks.java</exclude-pattern>
+  <exclude-pattern>.*/main/java/klatch/manager/View.java</exclude-pattern>
+  <exclude-pattern>.*/main/java/klatch/manager/Views.java</exclude-pattern>
   <exclude-pattern>.*/main/java/klatch/tomcat/WebSockets.java</exclude-pattern>
   <exclude-pattern>.*/main/java/klatch/tomcat/package-info.java</exclude-pattern>
   <exclude-pattern>.*/test/java/klatch/cache/SharedCacheTest.java</exclude-pattern>

@@ -52,6 +52,11 @@ public final class UserAttributes {
         return candidates;
     }
 
+    /** Also looks for the user in one of the container's notes. Call it before any other method. */
+    public void addNote(String name) {
+        names.add(Names.INTERNAL + name);
+    }
+
     public List<String> names() {
         return names;
     }

@@ -2,6 +2,7 @@ package klatch.tomcat;
 
 import java.util.Arrays;
 import java.util.stream.Stream;
+import klatch.manager.ManagerSettings;
 import org.apache.catalina.Container;
 import org.apache.catalina.Context;
 import org.apache.catalina.Engine;
@@ -26,7 +27,7 @@ final class Applications {
         if (configured != null) {
             return configured;
         }
-        Compatibility.require(
+        ManagerSettings.require(
                 !context.getPath().isEmpty(),
                 "a root application needs a name, or it would accept the logins of other root applications. Set "
                         + "application=\"NAME\" on the <Manager> in its own META-INF/context.xml, or with "

@@ -1,5 +1,7 @@
 package klatch.tomcat;
 
+import static klatch.manager.ManagerSettings.require;
+
 import jakarta.servlet.SessionTrackingMode;
 import java.io.Serializable;
 import java.lang.reflect.Method;
@@ -43,7 +45,7 @@ final class Compatibility {
                 manager.getMaxActiveSessions() < 0,
                 "maxActiveSessions is not supported, because no server has all sessions. Use cacheSize or a quota");
         require(
-                !new KlatchSession(manager, null).checksActivity(),
+                !KlatchSession.checksActivity(manager),
                 "sessionActivityCheck is not supported, because the cluster decides when a session is idle. Turn it off");
         SessionIdGenerator generator = manager.getSessionIdGenerator();
         require(
@@ -81,11 +83,5 @@ final class Compatibility {
         return !(valve instanceof SingleSignOn
                 || valve instanceof PersistentValve
                 || valve.getClass().getName().startsWith("org.apache.catalina.ha."));
-    }
-
-    static void require(boolean condition, String message) {
-        if (!condition) {
-            throw new IllegalArgumentException(message);
-        }
     }
 }

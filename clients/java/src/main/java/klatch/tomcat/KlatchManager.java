@@ -1,29 +1,15 @@
 package klatch.tomcat;
 
-import java.lang.System.Logger.Level;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Objects;
-import java.util.concurrent.ScheduledThreadPoolExecutor;
-import java.util.concurrent.TimeUnit;
-import java.util.function.Supplier;
-import java.util.regex.Matcher;
 import java.util.regex.Pattern;
-import klatch.client.Client;
 import klatch.client.ClientHealth;
-import klatch.client.ClientSettings;
 import klatch.client.KlatchException;
-import klatch.client.TraceContext;
-import klatch.common.Deserializer;
 import klatch.common.Key;
-import klatch.common.KnownIds;
-import klatch.common.Names;
-import klatch.common.UserAttributes;
-import klatch.common.UserIndex;
-import klatch.common.Warnings;
-import klatch.servlet.PathPrefixes;
-import klatch.servlet.RememberCookies;
-import klatch.session.Engine;
+import klatch.manager.Exchange;
+import klatch.manager.ManagerSettings;
+import klatch.manager.SharedSession;
 import org.apache.catalina.Container;
 import org.apache.catalina.LifecycleException;
 import org.apache.catalina.LifecycleState;
@@ -32,9 +18,6 @@ import org.apache.catalina.Session;
 import org.apache.catalina.connector.CoyoteAdapter;
 import org.apache.catalina.connector.Request;
 import org.apache.catalina.session.ManagerBase;
-import org.apache.juli.logging.Log;
-import org.apache.tomcat.util.descriptor.web.LoginConfig;
-import org.apache.tomcat.util.threads.TaskThreadFactory;
 
 /**
  * Keeps an application's sessions in a klatch cluster. Add it to the application's {@code META-INF/context.xml}:
@@ -47,51 +30,17 @@ import org.apache.tomcat.util.threads.TaskThreadFactory;
  * The manager installs its own valve. Its statistics cover only the sessions that this server has cached.
  */
 public final class KlatchManager extends ManagerBase {
-    private static final Pattern COOKIE = Pattern.compile("([0-9A-F]{32,100})([^.]*)(\\..*)?");
-    private static final int TIMER_THREADS = 8;
+    final TomcatManager shared;
+    CommitHook.Fields responseFields;
 
-    /**
-     * The framework's name, which is sent with each save. The nodes use it to suggest lock paths in the syntax of
-     * Tomcat or of Spring Boot.
-     */
-    final String framework;
-
-    final SessionCache cache = new SessionCache(this, sessions);
-    final LockWaiters lockWaiters = new LockWaiters(this);
-    final KnownIds knownIds = new KnownIds();
+    private final ManagerSettings settings = new ManagerSettings();
     private final List<String> invalidAttributes = new ArrayList<>();
-    private final ClientSettings clientSettings = new ClientSettings();
-
     private String route;
     private String application;
-    private String serialFilter;
-    private String onUnreadable;
-    private String lockPaths;
-    private String noLockPaths;
-    private PathPrefixes locked;
-    private PathPrefixes exempt;
-    private String requestUriIgnorePattern;
-    private Pattern ignoredUris;
-    private int cacheSize = 10_000;
-    private String userAttribute;
     /** The application's name while the manager runs, and otherwise null. */
     private volatile String claimedName;
 
-    Client client;
-    Decoder decoder;
-    boolean ignoresUnreadable;
-    UserAttributes users;
-    UserIndex userIndex;
-    RememberCookies rememberCookies;
-    Warnings warnings;
-    Engine engine;
-    CommitHook.Fields responseFields;
-    Listeners listeners;
-    ScheduledThreadPoolExecutor timers;
     private KlatchValve valve;
-    private HealthRegistration jmx;
-    private String logSuffix;
-    String secretSuffix;
 
     /** Creates a manager with the default settings. */
     public KlatchManager() {
@@ -99,7 +48,7 @@ public final class KlatchManager extends ManagerBase {
     }
 
     private KlatchManager(String framework) {
-        this.framework = framework;
+        shared = new TomcatManager(this, framework, sessions);
         setProcessExpiresFrequency(1);
     }
 
@@ -113,22 +62,22 @@ public final class KlatchManager extends ManagerBase {
 
     /** Sets the nodes' URLs, separated by commas. The default is $KLATCH_NODES, or else http://127.0.0.1:7070. */
     public void setNodes(String nodes) {
-        clientSettings.nodes = nodes;
+        settings.client.nodes = nodes;
     }
 
     /** Sets the API token, which must allow writes. The default is $KLATCH_TOKEN, or the file $KLATCH_TOKEN_FILE. */
     public void setToken(String token) {
-        clientSettings.token = token;
+        settings.client.token = token;
     }
 
     /** Sets a PEM file with the certificates to trust. The default is $KLATCH_CA, or else the JVM's trust store. */
     public void setCa(String ca) {
-        clientSettings.ca = ca;
+        settings.client.ca = ca;
     }
 
     /** Sets for how many seconds a call is retried. The default is 10. */
     public void setTimeout(int timeout) {
-        clientSettings.timeoutSeconds = timeout;
+        settings.client.timeoutSeconds = timeout;
     }
 
     /**
@@ -136,12 +85,12 @@ public final class KlatchManager extends ManagerBase {
      * $KLATCH_DISCOVERY, or else "true".
      */
     public void setDiscovery(String discovery) {
-        clientSettings.discovery = discovery;
+        settings.client.discovery = discovery;
     }
 
     /** Returns the state of the connection to the cluster, or null before the first start. */
     public ClientHealth getHealth() {
-        return client;
+        return shared.client;
     }
 
     /**
@@ -149,12 +98,12 @@ public final class KlatchManager extends ManagerBase {
      * "/cart, POST /".
      */
     public void setLockPaths(String paths) {
-        lockPaths = paths;
+        settings.lockPaths = paths;
     }
 
     /** Sets the path prefixes that are exempt from lockPaths. Their requests use the session without locking it. */
     public void setNoLockPaths(String paths) {
-        noLockPaths = paths;
+        settings.noLockPaths = paths;
     }
 
     /**
@@ -162,12 +111,12 @@ public final class KlatchManager extends ManagerBase {
      * match the whole decoded and normalized URI, which has the context path, but no path parameters or query.
      */
     public void setRequestUriIgnorePattern(String pattern) {
-        requestUriIgnorePattern = firstSet(pattern);
+        settings.requestUriIgnorePattern = pattern;
     }
 
     /** Sets the cookie's suffix for a sticky load balancer. The default is the engine's jvmRoute. */
     public void setRoute(String route) {
-        this.route = firstSet(route);
+        this.route = ManagerSettings.stripToNull(route);
     }
 
     /**
@@ -184,7 +133,7 @@ public final class KlatchManager extends ManagerBase {
      * The name may be followed by properties: "credential.account" calls getAccount() on the attribute "credential".
      */
     public void setUserAttribute(String userAttribute) {
-        this.userAttribute = userAttribute;
+        settings.userAttribute = userAttribute;
     }
 
     /**
@@ -192,7 +141,7 @@ public final class KlatchManager extends ManagerBase {
      * applies in addition.
      */
     public void setSerialFilter(String serialFilter) {
-        this.serialFilter = serialFilter;
+        settings.serialFilter = serialFilter;
     }
 
     /**
@@ -200,12 +149,12 @@ public final class KlatchManager extends ManagerBase {
      * "invalidate", ends the session. With "ignore", the attribute reads as absent.
      */
     public void setOnUnreadable(String action) {
-        onUnreadable = firstSet(action);
+        settings.onUnreadable = action;
     }
 
     /** Sets how many sessions this server keeps in memory between requests. The default is 10,000. */
     public void setCacheSize(int cacheSize) {
-        this.cacheSize = cacheSize;
+        settings.cacheSize = cacheSize;
     }
 
     /**
@@ -221,7 +170,7 @@ public final class KlatchManager extends ManagerBase {
 
     @Override
     public String getJvmRoute() {
-        return route == null ? firstSet(super.getJvmRoute()) : route;
+        return route == null ? ManagerSettings.stripToNull(super.getJvmRoute()) : route;
     }
 
     /** Returns a description that, while the manager runs, includes the application's name. */
@@ -234,34 +183,22 @@ public final class KlatchManager extends ManagerBase {
     protected void startInternal() throws LifecycleException {
         super.startInternal();
         try {
-            applySettings();
-            claimedName = Applications.nameOf(getContext(), firstSet(application));
+            Compatibility.check(this);
+            ManagerSettings.require(
+                    invalidAttributes.isEmpty(), "unknown or invalid attributes of <Manager>: " + invalidAttributes);
+            responseFields = new CommitHook.Fields(org.apache.coyote.Response.class);
+            shared.configure(settings);
+            claimedName = Applications.nameOf(getContext(), ManagerSettings.stripToNull(application));
             Applications.requireUnique(this, claimedName);
-            logSuffix = " (application \"" + claimedName + "\" at " + Applications.locationOf(getContext()) + ")";
-            clientSettings.application = Names.ofUser(claimedName);
-            client = new Client(clientSettings, this::logForClient);
+            shared.start(claimedName, Applications.locationOf(getContext()));
         } catch (IllegalArgumentException e) {
             claimedName = null;
             throw new LifecycleException("klatch: " + e.getMessage(), e);
         }
-        ClassLoader loader = getContext().getLoader().getClassLoader();
-        client.tracing.start(loader);
-        userIndex = new UserIndex(
-                client,
-                users,
-                () -> hasContainerLogin() || UserIndex.hasSecurityFramework(loader),
-                nameOf("userAttribute", "klatch.user-attribute"));
-        rememberCookies = new RememberCookies(client, claimedName, loader, warnings);
+        if (WebSockets.hasUnknownCloser()) {
+            shared.warnings.unknownWebSockets();
+        }
         Container host = getContext().getParent();
-        secretSuffix = "-" + Key.hash(claimedName);
-        timers = new ScheduledThreadPoolExecutor(
-                TIMER_THREADS, new TaskThreadFactory("klatch-session-", true, Thread.NORM_PRIORITY));
-        timers.setRemoveOnCancelPolicy(true);
-        engine = new Engine(() -> client, this::logForClient, warnings, timers, "tomcat" + secretSuffix);
-        listeners = new Listeners(this);
-        timers.scheduleWithFixedDelay(
-                listeners::checkWebSockets, WebSockets.CHECK_SECONDS, WebSockets.CHECK_SECONDS, TimeUnit.SECONDS);
-        jmx = new HealthRegistration(getContext(), client);
         valve = new KlatchValve(this);
         synchronized (host.getPipeline()) { // applications may start in parallel
             // addValve makes the new valve visible to running requests before it links the valve to its successor in
@@ -270,47 +207,6 @@ public final class KlatchManager extends ManagerBase {
             host.getPipeline().addValve(valve);
         }
         setState(LifecycleState.STARTING);
-    }
-
-    /** Reports whether web.xml declares a login, or the roles for one with request.login. */
-    private boolean hasContainerLogin() {
-        LoginConfig login = getContext().getLoginConfig();
-        String method = login == null ? null : login.getAuthMethod();
-        return (method != null && !method.equals("NONE")) || getContext().findSecurityRoles().length > 0;
-    }
-
-    /** Returns a setting's name as the application spells it: as an attribute of the Manager element, or a property. */
-    String nameOf(String attribute, String property) {
-        return framework.equals("tomcat") ? attribute : property;
-    }
-
-    private void applySettings() {
-        Compatibility.check(this);
-        Compatibility.require(
-                invalidAttributes.isEmpty(), "unknown or invalid attributes of <Manager>: " + invalidAttributes);
-        Compatibility.require(cacheSize >= 0, "cacheSize must not be negative");
-        locked = new PathPrefixes("lockPaths", lockPaths);
-        exempt = new PathPrefixes("noLockPaths", noLockPaths);
-        ignoresUnreadable = Deserializer.ignoresUnreadable(onUnreadable);
-        String user = firstSet(userAttribute);
-        Compatibility.require(
-                user == null
-                        || UserAttributes.candidates(user).stream()
-                                .anyMatch(name -> willAttributeDistribute(name, null)),
-                "sessionAttributeNameFilter must include userAttribute");
-        try {
-            ignoredUris = requestUriIgnorePattern == null ? null : Pattern.compile(requestUriIgnorePattern);
-        } catch (IllegalArgumentException e) {
-            throw new IllegalArgumentException("requestUriIgnorePattern: " + e.getMessage(), e);
-        }
-        responseFields = new CommitHook.Fields(org.apache.coyote.Response.class);
-        warnings = new Warnings((level, text, cause) -> getContext().getLogger().warn(text));
-        if (WebSockets.hasUnknownCloser()) {
-            warnings.unknownWebSockets();
-        }
-        users = new UserAttributes(user, List.of(UserAttributes.SPRING, UserAttributes.SHIRO), warnings);
-        decoder = new Decoder(
-                this, Objects.toString(firstSet(serialFilter), ""), getSessionAttributeValueClassNamePattern());
     }
 
     @Override
@@ -323,10 +219,7 @@ public final class KlatchManager extends ManagerBase {
                 pipeline.removeValve(valve);
             }
             valve = null;
-            cache.close();
-            timers.shutdownNow();
-            jmx.close();
-            client.close();
+            shared.stop();
         }
         super.stopInternal();
     }
@@ -348,15 +241,13 @@ public final class KlatchManager extends ManagerBase {
      */
     @Override
     public Session findSession(String cookie) {
-        Key key = keyOf(cookie);
+        Key key = shared.keyOf(cookie);
         if (key == null || !getState().isAvailable()) {
             return null;
         }
-        Exchange exchange = Exchange.current();
-        if (exchange != null && exchange.manager == this) {
-            return exchange.find(key);
-        }
-        return isChoosingContext() ? cache.get(key) : cache.load(key);
+        boolean onlyCached = !shared.ownsCurrentRequest() && isChoosingContext();
+        SharedSession session = onlyCached ? shared.cache.get(key) : shared.find(key);
+        return session == null ? null : (Session) session.container;
     }
 
     /**
@@ -382,22 +273,12 @@ public final class KlatchManager extends ManagerBase {
      */
     @Override
     public Session createEmptySession() {
-        Exchange exchange = Exchange.current();
-        if (exchange != null && exchange.manager != this) {
-            throw new IllegalStateException("klatch does not support sessions in a cross-context dispatch");
-        }
-        var session = new KlatchSession(this, new State(newKey(), null));
-        if (exchange != null) {
-            exchange.adopt(session);
-        }
-        return session;
+        return (Session) shared.create().container;
     }
 
     @Override
     public String rotateSessionId(Session session) {
-        Key key = newKey();
-        ((KlatchSession) session).rotate(key);
-        return key.cookie();
+        return ((KlatchSession) session).shared().changeId();
     }
 
     /**
@@ -411,85 +292,16 @@ public final class KlatchManager extends ManagerBase {
     /** Trims the cache, and calls the listeners of ended sessions. */
     @Override
     public void processExpires() {
-        if (!getState().isAvailable()) {
-            return;
-        }
-        // Spring Boot may still be creating its beans, so leave OpenTelemetry alone. See Tracing.start.
-        TraceContext.NONE.run(() -> {
-            listeners.poll();
-            cache.maintain(cacheSize);
-        });
+        shared.maintain();
     }
 
-    /** Runs code that may call the application, with the application's class loader. */
-    void runInApplication(Runnable code) {
-        Thread thread = Thread.currentThread();
-        ClassLoader loader = thread.getContextClassLoader();
-        thread.setContextClassLoader(getContext().getLoader().getClassLoader());
-        try {
-            code.run();
-        } finally {
-            thread.setContextClassLoader(loader);
-        }
+    /** Returns the random part of a new session ID. */
+    String randomId() {
+        return generateSessionId().split("\\.")[0];
     }
 
-    /**
-     * Writes a message from klatch's client to Tomcat's log. It adds the application's name, because all applications
-     * of a host share one log file.
-     */
-    void logForClient(Level level, String text, Throwable cause) {
-        String message = text + logSuffix;
-        Log logger = getContext().getLogger();
-        if (level == Level.ERROR) {
-            logger.error(message, cause);
-        } else if (level == Level.WARNING) {
-            logger.warn(message, cause);
-        } else if (level == Level.INFO) {
-            logger.info(message, cause);
-        } else {
-            logger.debug(message, cause);
-        }
-    }
-
-    /**
-     * Returns the key for a session cookie's value, or null if the value is malformed or another application's. The
-     * value may end in any server's jvmRoute; the key's cookie gets this server's instead.
-     */
-    Key keyOf(String cookie) {
-        Matcher match = COOKIE.matcher(Objects.toString(cookie, ""));
-        if (!match.matches() || !match.group(2).equals(secretSuffix)) {
-            return null;
-        }
-        String secret = match.group(1) + secretSuffix;
-        String ownRoute = getJvmRoute();
-        return new Key(ownRoute == null ? secret : secret + "." + ownRoute, secret, Key.hash(secret));
-    }
-
-    /** Returns a random key for a new session, or for a change of a session's ID. */
-    private Key newKey() {
-        Supplier<Key> random = () -> keyOf(generateSessionId().split("\\.")[0] + secretSuffix);
-        boolean temporary = Exchange.current() != null && Exchange.current().ignored;
-        return temporary ? random.get() : engine.drawKey(random);
-    }
-
-    boolean ignores(String uri) {
-        return ignoredUris != null && ignoredUris.matcher(uri).matches();
-    }
-
-    boolean locks(String method, String path, String uri) {
-        return locked.selects(method, path, uri, exempt);
-    }
-
-    int timeoutSeconds() {
-        return clientSettings.timeoutSeconds;
-    }
-
-    private static String firstSet(String... values) {
-        for (String value : values) {
-            if (value != null && !value.isBlank()) {
-                return value.strip();
-            }
-        }
-        return null;
+    /** Returns the setting sessionAttributeValueClassNameFilter, or null. */
+    Pattern allowedClasses() {
+        return getSessionAttributeValueClassNamePattern();
     }
 }

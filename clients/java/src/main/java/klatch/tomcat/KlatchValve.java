@@ -3,6 +3,7 @@ package klatch.tomcat;
 import jakarta.servlet.ServletException;
 import java.io.IOException;
 import klatch.client.KlatchException;
+import klatch.manager.Exchange;
 import org.apache.catalina.connector.Request;
 import org.apache.catalina.connector.Response;
 import org.apache.catalina.valves.ValveBase;
@@ -26,12 +27,12 @@ final class KlatchValve extends ValveBase {
     public void invoke(Request request, Response response) throws IOException, ServletException {
         var exchange = (Exchange) request.getNote(NOTE);
         boolean resumed = exchange != null;
-        if (resumed ? exchange.manager != manager : request.getContext() != manager.getContext()) {
+        if (resumed ? exchange.manager != manager.shared : request.getContext() != manager.getContext()) {
             getNext().invoke(request, response);
             return;
         }
         if (!resumed) {
-            exchange = new Exchange(manager, request, response);
+            exchange = new Exchange(manager.shared, new TomcatRequest(manager, request, response));
             request.setNote(NOTE, exchange);
         }
         // A RewriteValve runs the pipeline again from within the pipeline, so this call may be nested in another call

@@ -7,6 +7,9 @@ import klatch.common.Key;
 import klatch.common.Names;
 import klatch.common.Revision;
 import klatch.common.UserAliases;
+import klatch.manager.Exchange;
+import klatch.manager.SharedManager;
+import klatch.manager.SharedSession;
 import klatch.servlet.RememberCookies;
 import klatch.servlet.RememberedDevice;
 import klatch.session.Write;
@@ -21,11 +24,11 @@ public final class SessionNotes {
     /** A note that is set with Tomcat's Session.setNote is saved in klatch if its name has this prefix. */
     static final String PREFIX = Names.NOTE_PREFIX;
 
-    private final KlatchManager manager;
+    private final SharedManager manager;
 
     /** Uses the given manager's sessions. */
     public SessionNotes(KlatchManager manager) {
-        this.manager = manager;
+        this.manager = manager.shared;
     }
 
     /**
@@ -38,14 +41,15 @@ public final class SessionNotes {
 
     /** Returns the session of the calling thread's request, or null. */
     public Session current() {
-        return Exchange.currentSession();
+        SharedSession session = Exchange.currentSession();
+        return session == null ? null : (Session) session.container;
     }
 
     /** Returns the session with the given {@linkplain #idOf hashed ID} if this server has it in memory, or null. */
     public Session cached(String id) {
-        List<KlatchSession> found =
+        List<SharedSession> found =
                 manager.cache.select(session -> session.key().id().equals(id));
-        return found.isEmpty() ? null : found.get(0);
+        return found.isEmpty() ? null : (Session) found.get(0).container;
     }
 
     /**
@@ -77,7 +81,7 @@ public final class SessionNotes {
 
     /** Returns the user under whom klatch lists the session, or "". */
     public String userOf(Session session) {
-        return ((KlatchSession) session).visibleState().user;
+        return ((KlatchSession) session).shared().getUser();
     }
 
     /** Reports whether klatch lists the session under another user than the given one. */

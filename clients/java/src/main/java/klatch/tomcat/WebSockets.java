@@ -4,6 +4,11 @@ import jakarta.servlet.http.HttpSessionBindingEvent;
 import jakarta.servlet.http.HttpSessionBindingListener;
 import jakarta.servlet.http.HttpSessionEvent;
 import jakarta.servlet.http.HttpSessionListener;
+import java.util.Arrays;
+import java.util.Objects;
+import java.util.Set;
+import java.util.stream.Stream;
+import org.apache.catalina.Context;
 import org.apache.catalina.session.StandardSession;
 
 /**
@@ -16,9 +21,6 @@ import org.apache.catalina.session.StandardSession;
  * listener, because a server can close only its own sockets. So each server calls it through this class.
  */
 final class WebSockets {
-    /** How often to ask klatch whether the sessions that have opened a WebSocket have ended. */
-    static final int CHECK_SECONDS = 5;
-
     private static final String PACKAGE = "org.apache.tomcat.websocket.server.";
     private static final String LISTENER = PACKAGE + "WsSessionListener";
     /**
@@ -47,19 +49,25 @@ final class WebSockets {
         return listener.getClass().getName().equals(LISTENER);
     }
 
-    /** Closes the session's WebSockets, and ends its event streams. */
-    static void close(KlatchSession session) {
-        session.streams.forEach(EventStream::end);
+    /** Returns all listeners of an application, including Tomcat's own. */
+    static Stream<Object> listenersOf(Context context) {
+        return Stream.of(context.getApplicationLifecycleListeners(), context.getApplicationEventListeners())
+                .filter(Objects::nonNull)
+                .flatMap(Arrays::stream);
+    }
+
+    /** Closes the session's WebSockets, which were opened under the given session IDs. */
+    static void close(KlatchSession session, Set<String> socketIds) {
         var attribute = (HttpSessionBindingListener) session.socketCloser.get();
         if (attribute != null) {
             attribute.valueUnbound(new HttpSessionBindingEvent(session.getSession(), ATTRIBUTE, attribute));
         }
-        for (String id : session.socketIds) {
+        for (String id : socketIds) {
             // Tomcat's listener finds sockets by the ID that the session had when the WebSocket was opened. The
             // session's ID may have changed since, so pass the listener a dummy session with the ID from that time.
             var named = new StandardSession(null);
             named.setId(id, false);
-            Listeners.declaredIn(session.klatch.getContext())
+            listenersOf(session.getManager().getContext())
                     .filter(WebSockets::isCloser)
                     .forEach(closer -> ((HttpSessionListener) closer).sessionDestroyed(new HttpSessionEvent(named)));
         }

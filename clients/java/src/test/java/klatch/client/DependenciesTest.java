@@ -36,6 +36,15 @@ class DependenciesTest {
     }
 
     @Test
+    void sharedManagerNeedsNoContainer() throws Exception {
+        assertEquals(
+                List.of(),
+                otherDependencies("klatch.manager").stream()
+                        .filter(used -> !used.matches("jakarta.servlet.*|klatch\\.(client|common|servlet|session)"))
+                        .toList());
+    }
+
+    @Test
     void sessionEngineNeedsNoFramework() throws Exception {
         assertEquals(List.of("klatch.client", "klatch.common"), otherDependencies("klatch.session"));
     }
@@ -43,6 +52,7 @@ class DependenciesTest {
     @Test
     void adaptersLeaveTheirCallsToTheSessionEngine() throws Exception {
         assertTrue(classesWithCalls("klatch/session").contains("RemoteSession.class"), "the search finds no call");
+        assertEquals(List.of(), classesWithCalls("klatch/manager"));
         assertEquals(List.of(), classesWithCalls("klatch/tomcat"));
         assertEquals(List.of(), classesWithCalls("klatch/spring"));
     }

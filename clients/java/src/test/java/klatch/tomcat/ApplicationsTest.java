@@ -25,7 +25,7 @@ class ApplicationsTest extends ClusterFixture {
         String cookie = browser.cookies.get("JSESSIONID");
         assertEquals(60, cookie.indexOf('.'), "the length in the guide");
         assertNull(browser.ask(b, request -> request.getSession(false)));
-        browser.cookies.put("JSESSIONID", cookie.replace(a.manager.secretSuffix, b.manager.secretSuffix));
+        browser.cookies.put("JSESSIONID", cookie.replace(a.manager.shared.secretSuffix, b.manager.shared.secretSuffix));
         assertNull(browser.ask(b, request -> request.getSession(false)));
     }
 
@@ -77,7 +77,7 @@ class ApplicationsTest extends ClusterFixture {
         manager.setApplication(name);
         try {
             manager.start();
-            return manager.secretSuffix;
+            return manager.shared.secretSuffix;
         } finally {
             manager.stop();
             manager.destroy();

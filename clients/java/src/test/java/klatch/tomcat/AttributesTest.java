@@ -85,20 +85,20 @@ class AttributesTest extends ClusterFixture {
         browser.send("GET", url, retain);
         HttpSession retained = latest.get();
         String path = "/v1/sessions/" + Server.hash(retained);
-        manager.cache.maintain(0);
+        manager.shared.cache.maintain(0);
         for (int x = 0; x < 2; x++) {
             retained.setAttribute("x", x);
             do { // after the response, Tomcat's thread may be making this very save, in endAccess
-                manager.cache.maintain(0);
+                manager.shared.cache.maintain(0);
                 Thread.sleep(1);
             } while (!api("GET", path).contains("\"x\":" + x));
         }
         assertEquals(1, retained.getAttribute("x"));
-        manager.cache.maintain(0);
+        manager.shared.cache.maintain(0);
         browser.send("GET", url, retain);
         assertSame(retained, latest.get());
 
-        manager.cache.maintain(0);
+        manager.shared.cache.maintain(0);
         api("DELETE", path);
         assertThrows(IllegalStateException.class, () -> retained.setAttribute("x", 2));
     }

@@ -113,7 +113,7 @@ abstract class ClusterFixture {
     @BeforeEach
     void resetRateLimits() {
         for (KlatchManager manager : List.of(a.manager, b.manager)) {
-            manager.engine.conflicts = new ConflictLog(manager::logForClient, System::nanoTime);
+            manager.shared.engine.conflicts = new ConflictLog(manager.shared::logForClient, System::nanoTime);
         }
     }
 
@@ -128,7 +128,7 @@ abstract class ClusterFixture {
         var settings = new ClientSettings();
         settings.nodes = nodes;
         settings.timeoutSeconds = timeoutSeconds;
-        return new Client(settings, a.manager::logForClient);
+        return new Client(settings, a.manager.shared::logForClient);
     }
 
     /** Restarts a manager with other settings, and with no session in memory. */
@@ -166,9 +166,10 @@ abstract class ClusterFixture {
     }
 
     boolean isLocked() {
-        String secret = a.manager.keyOf(browser.cookies.get("JSESSIONID")).secret();
+        String secret =
+                a.manager.shared.keyOf(browser.cookies.get("JSESSIONID")).secret();
         Call save = new Call("POST /v1/session/save", secret).change(Map.of(), Map.of("probe", true));
-        return a.manager.client.send(save.withoutWaiting()).isError("session-locked");
+        return a.manager.shared.client.send(save.withoutWaiting()).isError("session-locked");
     }
 
     @SuppressWarnings("unchecked")

@@ -14,8 +14,8 @@ class IgnoredPathsTest extends ClusterFixture {
     void makeNoCallAndSetNoCookie() throws Exception {
         browser.set(a, "x", "kept");
         int sessions = b.manager.getActiveSessions();
-        Client working = b.manager.client;
-        b.manager.client = null;
+        Client working = b.manager.shared.client;
+        b.manager.shared.client = null;
         try {
             var page = browser.send("GET", b.url + "/assets/logo", (request, response) -> {
                 assertNull(request.getRequestedSessionId());
@@ -27,7 +27,7 @@ class IgnoredPathsTest extends ClusterFixture {
             });
             assertEquals(new Browser.Page(200, "temporary", List.of()), page);
         } finally {
-            b.manager.client = working;
+            b.manager.shared.client = working;
         }
         assertEquals(sessions, b.manager.getActiveSessions());
         assertEquals("kept", browser.get(b, "x"));

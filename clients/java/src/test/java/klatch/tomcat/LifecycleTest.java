@@ -205,17 +205,17 @@ class LifecycleTest extends ClusterFixture {
         browser.set(a, "x", 1);
         String id = id(a);
         var logout = browser.hold(a, session -> {}, HttpSession::invalidate);
-        Client real = a.manager.client;
+        Client real = a.manager.shared.client;
         stub.start();
         try (Client stubbed = client("http://127.0.0.1:" + stub.getAddress().getPort(), 60)) {
-            a.manager.client = stubbed;
+            a.manager.shared.client = stubbed;
             assertEquals(200, logout.call().status());
         } finally {
-            a.manager.client = real;
+            a.manager.shared.client = real;
             stub.stop(0);
         }
         assertEquals(claimed, Server.EVENTS.contains(id + " destroyed with 1"));
-        assertEquals(claimed, calls.contains("/v1/listeners/tomcat" + a.manager.secretSuffix + "/claims/r"));
+        assertEquals(claimed, calls.contains("/v1/listeners/tomcat" + a.manager.shared.secretSuffix + "/claims/r"));
     }
 
     /** Like an entry of a registry in one JVM. */
@@ -260,7 +260,7 @@ class LifecycleTest extends ClusterFixture {
         assertFalse(api("GET", "/v1/sessions/" + id).contains("listener"));
         browser.send("GET", url, (request, response) -> request.getSession().setAttribute("bound", new Bound()));
         api("DELETE", "/v1/sessions/" + id);
-        b.other.listeners.headStart = "1ms";
+        b.other.shared.listeners.headStart = "1ms";
         Thread.sleep(50); // past the head start: this server has not subscribed, so it polls only once
         assertEquals(List.of("unbound"), awaitEvents(id, b.other, a.other, a.manager));
     }

@@ -54,7 +54,7 @@ class LockPathsTest extends ClusterFixture {
 
     @BeforeEach
     void createSession() throws IOException {
-        a.manager.engine.maxLockTime = b.manager.engine.maxLockTime;
+        a.manager.shared.engine.maxLockTime = b.manager.shared.engine.maxLockTime;
         browser.set(a, "list", new ArrayList<>());
     }
 
@@ -227,7 +227,7 @@ class LockPathsTest extends ClusterFixture {
 
     @Test
     void requestThatNeverCompletesLosesTheLock() throws Exception {
-        a.manager.engine.maxLockTime = Duration.ZERO;
+        a.manager.shared.engine.maxLockTime = Duration.ZERO;
         LOG.clear();
         var started = new CompletableFuture<Void>();
         Server.Handler handler = (request, response) -> {
@@ -247,7 +247,7 @@ class LockPathsTest extends ClusterFixture {
     @ParameterizedTest
     @ValueSource(booleans = {true, false})
     void overdueRequestNeitherSavesNorRunsABlock(boolean block) throws Exception {
-        a.manager.engine.maxLockTime = Duration.ZERO;
+        a.manager.shared.engine.maxLockTime = Duration.ZERO;
         var ran = new AtomicBoolean();
         var page = browser.send("GET", a.url + "/locked", (request, response) -> {
             FakeCluster.await(() -> !isLocked());

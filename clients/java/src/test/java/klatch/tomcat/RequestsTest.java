@@ -61,10 +61,10 @@ class RequestsTest extends ClusterFixture {
     void outageIs503AndChangesNothing(String how) throws Exception {
         browser.set(a, "x", "old");
         LOG.clear();
-        Client working = a.manager.client;
+        Client working = a.manager.shared.client;
         try (Client dead = client(DEAD_NODE, 1)) {
             var save = browser.visit(a, (request, response) -> {
-                a.manager.client = dead;
+                a.manager.shared.client = dead;
                 request.getSession().setAttribute("x", "new");
                 switch (how) {
                     case "logout" -> request.getSession().invalidate();
@@ -78,7 +78,7 @@ class RequestsTest extends ClusterFixture {
             // invalidate() must throw, and Tomcat logs what the application does not catch.
             assertEquals(how.equals("logout") ? 1 : 0, logged("KlatchException"), LOG::toString);
         } finally {
-            a.manager.client = working;
+            a.manager.shared.client = working;
         }
         assertEquals("old", browser.get(a, "x"));
     }
@@ -160,7 +160,7 @@ class RequestsTest extends ClusterFixture {
     @Test
     void forgedCookiesAreNotAdopted() throws Exception {
         browser.set(a, "x", 1);
-        String wellFormed = "A".repeat(32) + a.manager.secretSuffix + ".a";
+        String wellFormed = "A".repeat(32) + a.manager.shared.secretSuffix + ".a";
         for (String forged : List.of(id(a), wellFormed, "A".repeat(32) + ".a", "%0d%0a", "9".repeat(18))) {
             browser.cookies.putAll(Map.of("JSESSIONID", forged, "JSESSIONID.v", forged));
             assertEquals(true, browser.ask(a, request -> request.getSession().isNew()));

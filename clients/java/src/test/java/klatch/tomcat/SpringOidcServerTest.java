@@ -124,7 +124,7 @@ class SpringOidcServerTest extends ClusterFixture {
         logIn(browser, SERVERS.get(0), SERVERS.get(1));
         String cookie = browser.cookies.get("JSESSIONID");
         var session = (KlatchSession) SERVERS.get(2).manager().findSession(cookie);
-        String stored = session.select(attribute -> true).stream()
+        String stored = session.shared().select(attribute -> true).stream()
                 .map(attribute -> attribute.stored)
                 .map(form -> form instanceof ByteBuffer bytes ? new String(bytes.array(), ISO_8859_1) : form)
                 .toList()

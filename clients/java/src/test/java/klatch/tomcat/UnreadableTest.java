@@ -21,6 +21,7 @@ import java.util.concurrent.atomic.AtomicInteger;
 import javax.management.BadAttributeValueExpException;
 import klatch.client.Call;
 import klatch.common.Names;
+import klatch.manager.Encoder;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -50,11 +51,11 @@ class UnreadableTest extends ClusterFixture {
 
     /** Stores a Pending as another release would have written it, with another serialVersionUID or class name. */
     private void storeFromOtherRelease(String name, String ours, String theirs) throws IOException {
-        var bytes = (ByteBuffer) new Encoder(a.manager, Map.of(name, new Pending())).encoded.get(name);
+        var bytes = (ByteBuffer) new Encoder(a.manager.shared, Map.of(name, new Pending())).encoded.get(name);
         String stream = new String(bytes.array(), ISO_8859_1).replace(ours, theirs);
         Call save = new Call("POST /v1/sessions/" + id(a) + "/save", null)
                 .change(Map.of(), Map.of(name, ByteBuffer.wrap(stream.getBytes(ISO_8859_1))));
-        a.manager.client.send(save).orThrow();
+        a.manager.shared.client.send(save).orThrow();
     }
 
     @ParameterizedTest

@@ -32,6 +32,7 @@ import klatch.client.Call;
 import klatch.client.Client;
 import klatch.common.Key;
 import klatch.common.Names;
+import klatch.manager.Exchange;
 import org.apache.shiro.subject.SimplePrincipalCollection;
 import org.apache.shiro.subject.support.DefaultSubjectContext;
 import org.junit.jupiter.api.BeforeAll;
@@ -75,7 +76,7 @@ public class UsersTest extends ClusterFixture {
         browser.set(a, "x", 1);
         Browser thief = browser.copy();
         browser.ask(a, request -> {
-            a.manager.client.send(
+            a.manager.shared.client.send(
                     new Call("DELETE /v1/users/ida/sessions", null).header("Klatch-Proof", Exchange.currentProof()));
             a.manager.processExpires();
             return request.changeSessionId();
@@ -84,7 +85,7 @@ public class UsersTest extends ClusterFixture {
         assertEquals(1, browser.get(b, "x"));
         assertNull(thief.ask(a, request -> request.getSession(false)));
         assertTrue(api("GET", "/v1/users/ida/sessions").contains(id(a)));
-        b.manager.listeners.headStart = "1ms";
+        b.manager.shared.listeners.headStart = "1ms";
         b.manager.processExpires();
         String old = Key.hash(thief.cookies.get("JSESSIONID").replace(".a", ""));
         assertFalse(Server.EVENTS.contains(old + " destroyed with 1"), "its values are still bound");
@@ -193,8 +194,8 @@ public class UsersTest extends ClusterFixture {
         for (Socket socket : sockets) {
             // Frequent checks must not keep the session alive. The revocation is left to the managers' own timers.
             while (socket.received.isEmpty() && !end.equals("revocation")) {
-                a.manager.listeners.checkWebSockets();
-                b.manager.listeners.checkWebSockets();
+                a.manager.shared.listeners.checkWebSockets();
+                b.manager.shared.listeners.checkWebSockets();
                 Thread.sleep(50);
             }
             assertEquals("closed with 1008", socket.received.take());
@@ -219,12 +220,12 @@ public class UsersTest extends ClusterFixture {
         login(a);
         var socket = new Socket(a);
         browser.ask(a, HttpServletRequest::changeSessionId);
-        Client working = a.manager.client;
+        Client working = a.manager.shared.client;
         try (Client dead = client(DEAD_NODE, 1)) {
-            a.manager.client = dead;
-            a.manager.listeners.checkWebSockets();
+            a.manager.shared.client = dead;
+            a.manager.shared.listeners.checkWebSockets();
         } finally {
-            a.manager.client = working;
+            a.manager.shared.client = working;
         }
         a.manager.setCacheSize(0);
         a.manager.processExpires();

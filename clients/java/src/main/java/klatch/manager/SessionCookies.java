@@ -1,17 +1,12 @@
-package klatch.tomcat;
+package klatch.manager;
 
 import jakarta.servlet.SessionTrackingMode;
 import jakarta.servlet.http.Cookie;
+import jakarta.servlet.http.HttpServletRequest;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Objects;
 import java.util.regex.Pattern;
-import org.apache.catalina.Context;
-import org.apache.catalina.connector.Request;
-import org.apache.catalina.connector.Response;
-import org.apache.catalina.core.ApplicationSessionCookieConfig;
-import org.apache.catalina.util.SessionConfig;
-import org.apache.tomcat.util.http.MimeHeaders;
 
 /** The session cookie and the version cookie of one request and its response. */
 final class SessionCookies {
@@ -22,17 +17,15 @@ final class SessionCookies {
      */
     private static final int MAX_COOKIES = 3;
 
-    private final Context context;
-    private final Request request;
-    private final Response response;
+    private final ContainerRequest container;
+    private final HttpServletRequest request;
     private final String name;
     private final String versionName;
 
-    SessionCookies(Context context, Request request, Response response) {
-        this.context = context;
-        this.request = request;
-        this.response = response;
-        name = SessionConfig.getSessionCookieName(context);
+    SessionCookies(ContainerRequest container) {
+        this.container = container;
+        request = container.request();
+        name = container.cookieName();
         versionName = name + ".v";
     }
 
@@ -65,38 +58,24 @@ final class SessionCookies {
     }
 
     void setVersion(long version) {
-        addVersion(newCookie(Long.toString(version)));
+        addVersion(container.newSessionCookie(Long.toString(version)));
     }
 
     void deleteVersion() {
         if (!values(versionName).isEmpty()) {
-            Cookie cookie = newCookie("");
+            Cookie cookie = container.newSessionCookie("");
             cookie.setMaxAge(0);
             addVersion(cookie);
         }
     }
 
-    /** Removes the session cookie's Set-Cookie header from the response, so that the browser keeps its own cookie. */
-    void withhold() {
-        MimeHeaders headers = response.getCoyoteResponse().getMimeHeaders();
-        for (int i = headers.size() - 1; i >= 0; i--) {
-            if (headers.getName(i).equalsIgnoreCase("Set-Cookie")
-                    && headers.getValue(i).toString().startsWith(name + "=")) {
-                headers.removeHeader(i);
-            }
-        }
-    }
-
-    private Cookie newCookie(String value) {
-        return ApplicationSessionCookieConfig.createSessionCookie(context, value, request.isSecure());
-    }
-
     private void addVersion(Cookie cookie) {
-        if (context.getServletContext().getEffectiveSessionTrackingModes().contains(SessionTrackingMode.COOKIE)) {
-            // Let Tomcat format the version cookie under the session cookie's name, and then change the name. The
+        if (request.getServletContext().getEffectiveSessionTrackingModes().contains(SessionTrackingMode.COOKIE)) {
+            // Let the container format the version cookie under the session cookie's name, and then change the name.
+            // The
             // version cookie thus gets the same attributes, such as a SameSite that a CookieProcessor adds.
-            String rest = response.generateCookieString(cookie).substring(name.length());
-            response.getCoyoteResponse().addHeader("Set-Cookie", versionName + rest);
+            String rest = container.format(cookie).substring(name.length());
+            container.addSetCookie(versionName + rest);
         }
     }
 

@@ -1,4 +1,4 @@
-package klatch.tomcat;
+package klatch.manager;
 
 import jakarta.servlet.http.HttpSessionBindingListener;
 import java.nio.ByteBuffer;
@@ -15,7 +15,7 @@ import klatch.common.Revision;
 import klatch.common.UserAttributes;
 import klatch.session.Write;
 
-/** The body of one call that creates, saves or rotates a session. It is built under {@link KlatchSession#lock}. */
+/** The body of one call that creates, saves or rotates a session. It is built under {@link SharedSession#lock}. */
 final class Change extends Write {
     /**
      * What the call writes, by attribute name. Each entry is a value in its stored form, the serialized bytes of a
@@ -33,7 +33,7 @@ final class Change extends Write {
      */
     final Map<String, Object> outdated = new HashMap<>();
 
-    Change(KlatchManager manager, View view, Collection<Attribute> changed) {
+    Change(SharedManager manager, View view, Collection<Attribute> changed) {
         super(view.state.storedKey, view.state.key, view.state.user, userAfter(manager.users, view.state, changed));
         State state = view.state;
         after = state.newest();

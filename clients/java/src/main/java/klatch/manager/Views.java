@@ -1,4 +1,4 @@
-package klatch.tomcat;
+package klatch.manager;
 
 import java.util.ArrayList;
 import java.util.Comparator;
@@ -12,7 +12,7 @@ import klatch.common.Values;
 
 /**
  * The requests on this server that are using a session, and the session's current attributes. This object is guarded by
- * {@link KlatchSession#lock}.
+ * {@link SharedSession#lock}.
  *
  * <p>The application calls one HttpSession from many threads, so this class also decides which request a call belongs
  * to. For a background thread, that is unknown. So the thread's reads and changes count for every request that the

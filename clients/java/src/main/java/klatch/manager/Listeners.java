@@ -1,26 +1,23 @@
-package klatch.tomcat;
+package klatch.manager;
 
 import jakarta.servlet.http.HttpSessionAttributeListener;
 import jakarta.servlet.http.HttpSessionListener;
+import java.lang.System.Logger.Level;
 import java.util.ArrayList;
-import java.util.Arrays;
 import java.util.Collection;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
-import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.TimeUnit;
-import java.util.stream.Stream;
 import klatch.client.KlatchException;
 import klatch.client.Reply;
 import klatch.common.Key;
 import klatch.common.ListenerQueue;
 import klatch.common.Revision;
 import klatch.session.UserChecks;
-import org.apache.catalina.Context;
 
 /**
  * Finds the sessions that have ended without invalidate(), as by a timeout, and calls the application's listeners.
@@ -31,7 +28,7 @@ import org.apache.catalina.Context;
  * that JVM. So each server asks by ID for the sessions that it has in memory. A server claims any other session only
  * after a delay, which gives the servers that have that session a head start.
  */
-final class Listeners {
+public final class Listeners {
     /**
      * How often to poll klatch for ended sessions while this server knows of no session listener: the application
      * declares none, and no session seen here has had one. Polling is still needed, because another server may have
@@ -40,7 +37,7 @@ final class Listeners {
     private static final long QUIET_NANOS = TimeUnit.MINUTES.toNanos(10);
     /**
      * How long one {@link #poll} may go on claiming the ended sessions that other servers have left in klatch's queue.
-     * The limit is needed because the poll runs in Tomcat's shared background thread.
+     * The limit is needed because the poll runs in the container's background thread.
      */
     private static final long POLL_NANOS = TimeUnit.SECONDS.toNanos(3);
 
@@ -48,9 +45,9 @@ final class Listeners {
      * How long after a session's end a server waits before it claims a session that it does not have in memory. Each
      * server checks its own sessions every ten seconds, so a server that has the session normally claims it first.
      */
-    volatile String headStart = "15s";
+    public volatile String headStart = "15s";
 
-    private final KlatchManager manager;
+    private final SharedManager manager;
     private final UserChecks userChecks = new UserChecks();
     private volatile boolean subscribed;
     private long lastPoll = System.nanoTime() - QUIET_NANOS;
@@ -60,20 +57,13 @@ final class Listeners {
      */
     private int lastChecked;
 
-    Listeners(KlatchManager manager) {
+    Listeners(SharedManager manager) {
         this.manager = manager;
-    }
-
-    static Stream<Object> declaredIn(Context context) {
-        return Stream.of(context.getApplicationLifecycleListeners(), context.getApplicationEventListeners())
-                .filter(Objects::nonNull)
-                .flatMap(Arrays::stream);
     }
 
     /** Reports whether the application has registered an HttpSessionListener or HttpSessionAttributeListener. */
     boolean areDeclared() {
-        return declaredIn(manager.getContext())
-                .filter(listener -> !WebSockets.isCloser(listener))
+        return manager.applicationListeners()
                 .anyMatch(listener ->
                         listener instanceof HttpSessionListener || listener instanceof HttpSessionAttributeListener);
     }
@@ -92,7 +82,7 @@ final class Listeners {
      * on this server for its whole timeout. It stops when the session is {@linkplain #isOverdue overdue}: if it has not
      * expired by then, another server is using it, and may do so for hours.
      */
-    private static boolean isDue(KlatchSession session) {
+    private static boolean isDue(SharedSession session) {
         long timeout = TimeUnit.SECONDS.toMillis(session.getMaxInactiveInterval());
         return timeout > 0 && session.localIdleMillis() >= timeout && !isOverdue(session);
     }
@@ -102,7 +92,7 @@ final class Listeners {
      * server is using it. That is later than its timeout, because klatch may expire a session a tenth of the timeout
      * late.
      */
-    static boolean isOverdue(KlatchSession session) {
+    static boolean isOverdue(SharedSession session) {
         long timeout = TimeUnit.SECONDS.toMillis(session.getMaxInactiveInterval());
         return timeout > 0 && session.localIdleMillis() > timeout + timeout / 10 + TimeUnit.MINUTES.toMillis(1);
     }
@@ -115,19 +105,19 @@ final class Listeners {
         var own = new LinkedHashSet<>(manager.cache.select(Listeners::isDue));
         // Any session can also end before its timeout, as when its user logs out everywhere. Asking klatch about all of
         // them in each poll would cost too much, so the polls go through the list one batch at a time.
-        List<KlatchSession> others = manager.cache.select(
+        List<SharedSession> others = manager.cache.select(
                 session -> session.views.state.hasListener || SessionCache.mustStayInMemory(session));
         for (int i = 0; i < Math.min(others.size(), ListenerQueue.MAX_IDS); i++) {
             lastChecked = (lastChecked + 1) % others.size();
             own.add(others.get(lastChecked));
         }
-        own.removeIf(KlatchSession::mayStillLogIn);
+        own.removeIf(SharedSession::mayStillLogIn);
         if (check(own) && (subscribed || areDeclared() || System.nanoTime() - lastPoll >= QUIET_NANOS)) {
             claimRest();
         }
     }
 
-    void checkWebSockets() {
+    public void checkWebSockets() {
         try {
             check(manager.cache.select(session -> !session.socketIds.isEmpty() || !session.streams.isEmpty()));
             EventStream.endLoggedOut(
@@ -137,7 +127,7 @@ final class Listeners {
         } catch (RuntimeException | Error e) {
             // Log the error instead of throwing it. After an exception, the executor would silently stop running this
             // periodic check.
-            manager.getContext().getLogger().error("Cannot check the sessions of WebSockets", e);
+            manager.log(Level.ERROR, "Cannot check the sessions of WebSockets", e);
         }
     }
 
@@ -145,7 +135,7 @@ final class Listeners {
      * Ends a cached session in this JVM after a request has found that klatch no longer has it. The next poll would be
      * too late: the old session's listeners should run before the request creates a new session.
      */
-    void foundMissing(KlatchSession session, Key key) {
+    void foundMissing(SharedSession session, Key key) {
         // Several requests may find the session missing at once, but klatch lets only one of them claim the session and
         // call its listeners. The monitor makes the other requests wait, so that they do not end the HttpSession before
         // those listeners have run.
@@ -166,8 +156,8 @@ final class Listeners {
      * Asks klatch which of the sessions have ended, and ends those in this JVM. Asking resets no idle timeout. It
      * returns false if a call has failed.
      */
-    boolean check(Collection<KlatchSession> sessions) {
-        Map<String, KlatchSession> byId = byId(sessions);
+    boolean check(Collection<SharedSession> sessions) {
+        Map<String, SharedSession> byId = byId(sessions);
         var ids = new ArrayList<>(byId.keySet());
         try {
             for (int i = 0; i < ids.size(); i += ListenerQueue.MAX_IDS) {
@@ -180,13 +170,13 @@ final class Listeners {
         }
     }
 
-    private void checkBatch(Set<String> ids, Map<String, KlatchSession> byId) {
+    private void checkBatch(Set<String> ids, Map<String, SharedSession> byId) {
         boolean more = true;
         while (more && !ids.isEmpty()) {
             Map<String, Object> batch = manager.engine.queue.claim(Map.of("sessions", List.copyOf(ids)));
             int before = ids.size();
             for (Object id : (List<?>) batch.getOrDefault("gone", List.of())) {
-                KlatchSession session = byId.get(id);
+                SharedSession session = byId.get(id);
                 if (ids.remove(id) && session.key().id().equals(id)) {
                     endUnclaimed(session);
                 }
@@ -196,9 +186,9 @@ final class Listeners {
         }
     }
 
-    private void endUnclaimed(KlatchSession session) {
+    private void endUnclaimed(SharedSession session) {
         if (session.mayStillLogIn()) {
-            manager.runInApplication(() -> WebSockets.close(session));
+            manager.runInApplication(session::closeConnections);
         } else {
             end(session, false);
         }
@@ -206,7 +196,7 @@ final class Listeners {
 
     private void claimRest() {
         lastPoll = System.nanoTime();
-        Map<String, KlatchSession> byId = byId(manager.cache.select(KlatchSession::isValid));
+        Map<String, SharedSession> byId = byId(manager.cache.select(SharedSession::isValid));
         try {
             Map<String, Object> batch;
             do {
@@ -222,9 +212,9 @@ final class Listeners {
      * Returns the sessions by their hashed ID, as klatch knows them. A session is left out if its creation or its
      * change of ID has not been saved yet.
      */
-    static Map<String, KlatchSession> byId(Collection<KlatchSession> sessions) {
-        var byId = new HashMap<String, KlatchSession>();
-        for (KlatchSession session : sessions) {
+    static Map<String, SharedSession> byId(Collection<SharedSession> sessions) {
+        var byId = new HashMap<String, SharedSession>();
+        for (SharedSession session : sessions) {
             State state = session.views.state;
             if (!state.hasNewKey()) {
                 byId.put(state.key.id(), session);
@@ -238,20 +228,20 @@ final class Listeners {
      * last attributes. The method then tells klatch that the listeners have run, so that no other server gets the
      * session. Returns the session's hashed ID.
      */
-    private String deliver(Map<String, Object> claim, Map<String, KlatchSession> byId) {
+    private String deliver(Map<String, Object> claim, Map<String, SharedSession> byId) {
         var last = new Revision(Reply.object(claim.get("session")), null);
         String id = last.text("id");
-        KlatchSession known = byId.get(id);
+        SharedSession known = byId.get(id);
         boolean inMemory = known != null && known.key().id().equals(id);
         if (!inMemory || !deliverTo(known, last)) {
             Key key = inMemory ? known.key() : Key.ofHash(id);
-            deliverTo(new KlatchSession(manager, new State(key, null)), last);
+            deliverTo(new SharedSession(manager, new State(key, null)), last);
         }
         manager.engine.queue.acknowledge((String) claim.get("receipt"));
         return id;
     }
 
-    private boolean deliverTo(KlatchSession session, Revision last) {
+    private boolean deliverTo(SharedSession session, Revision last) {
         synchronized (session) {
             if (!session.isValid()) {
                 return false;
@@ -263,11 +253,11 @@ final class Listeners {
     }
 
     /** Ends a session in this JVM, and logs the failure of a listener. */
-    void end(KlatchSession session, boolean notify) {
+    void end(SharedSession session, boolean notify) {
         try {
             manager.runInApplication(() -> session.end(notify));
         } catch (RuntimeException | LinkageError e) {
-            manager.getContext().getLogger().error("A listener failed for " + session, e);
+            manager.log(Level.ERROR, "A listener failed for " + session, e);
         }
     }
 }

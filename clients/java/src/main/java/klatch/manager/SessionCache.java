@@ -1,4 +1,4 @@
-package klatch.tomcat;
+package klatch.manager;
 
 import java.lang.ref.WeakReference;
 import java.util.Comparator;
@@ -10,42 +10,42 @@ import java.util.function.Predicate;
 import java.util.stream.Collectors;
 import klatch.client.KlatchException;
 import klatch.common.Key;
-import org.apache.catalina.Session;
 
 /** The sessions that this server has in memory. It is thread-safe. */
-final class SessionCache {
-    private final KlatchManager manager;
-    /** The map of sessions that KlatchManager inherits from Tomcat's ManagerBase. Its keys are the cookies' values. */
-    private final Map<String, Session> sessions;
+public final class SessionCache {
+    private final SharedManager manager;
+    /** The map of sessions in the container's manager. Its keys are the cookies' values. */
+    private final Map<String, ContainerSession> sessions;
     /**
      * Weak references to the evicted sessions, by cookie. The application may still hold such an HttpSession. The
      * session's next request must then get that same object, or the request and the code that holds the object would
      * not see each other's changes.
      */
-    private final Map<String, WeakReference<KlatchSession>> evicted = new ConcurrentHashMap<>();
+    private final Map<String, WeakReference<SharedSession>> evicted = new ConcurrentHashMap<>();
 
-    SessionCache(KlatchManager manager, Map<String, Session> sessions) {
+    SessionCache(SharedManager manager, Map<String, ContainerSession> sessions) {
         this.manager = manager;
         this.sessions = sessions;
     }
 
-    KlatchSession get(Key key) {
-        return (KlatchSession) sessions.get(key.cookie());
+    public SharedSession get(Key key) {
+        ContainerSession found = sessions.get(key.cookie());
+        return found == null ? null : found.shared();
     }
 
-    List<KlatchSession> select(Predicate<KlatchSession> condition) {
+    public List<SharedSession> select(Predicate<SharedSession> condition) {
         return sessions.values().stream()
-                .map(KlatchSession.class::cast)
+                .map(ContainerSession::shared)
                 .filter(condition)
                 .collect(Collectors.toList());
     }
 
-    void add(KlatchSession session) {
-        sessions.putIfAbsent(session.key().cookie(), session);
+    void add(SharedSession session) {
+        sessions.putIfAbsent(session.key().cookie(), session.container);
     }
 
-    void remove(KlatchSession session) {
-        sessions.remove(session.key().cookie(), session);
+    void remove(SharedSession session) {
+        sessions.remove(session.key().cookie(), session.container);
     }
 
     /**
@@ -54,7 +54,8 @@ final class SessionCache {
      */
     StoredSession open(Key key, Exchange exchange) {
         while (true) {
-            var session = (KlatchSession) sessions.computeIfAbsent(key.cookie(), absent -> evictedOrNew(key));
+            SharedSession session = sessions.computeIfAbsent(key.cookie(), absent -> evictedOrNew(key).container)
+                    .shared();
             synchronized (session.lock) {
                 if (get(key) == session) { // not evicted or rotated meanwhile
                     return new StoredSession(session, exchange);
@@ -63,17 +64,17 @@ final class SessionCache {
         }
     }
 
-    private KlatchSession evictedOrNew(Key key) {
-        WeakReference<KlatchSession> reference = evicted.remove(key.cookie());
-        KlatchSession kept = reference == null ? null : reference.get();
-        return kept != null && kept.isValid() ? kept : new KlatchSession(manager, new State(key, key));
+    private SharedSession evictedOrNew(Key key) {
+        WeakReference<SharedSession> reference = evicted.remove(key.cookie());
+        SharedSession kept = reference == null ? null : reference.get();
+        return kept != null && kept.isValid() ? kept : new SharedSession(manager, new State(key, key));
     }
 
     /**
      * Returns a session after bringing it up to date from klatch, or null if it does not exist. It does not reset the
      * idle timeout.
      */
-    KlatchSession load(Key key) {
+    SharedSession load(Key key) {
         StoredSession stored = open(key, null);
         try {
             if (stored.view.state.hasNewKey() || stored.load(0, false)) {
@@ -87,7 +88,7 @@ final class SessionCache {
     }
 
     /** Brings a cached session up to date from klatch. A failure is only logged. */
-    void refresh(KlatchSession session) {
+    void refresh(SharedSession session) {
         var stored = new StoredSession(session, null);
         try {
             stored.load(0, false);
@@ -102,7 +103,7 @@ final class SessionCache {
      * Saves the attributes that background threads have set. If allObjects is true, it also serializes all the
      * session's objects, to save changes made in place. Returns false if klatch is unavailable.
      */
-    boolean flush(KlatchSession session, boolean allObjects) {
+    boolean flush(SharedSession session, boolean allObjects) {
         if (!session.isValid()
                 || (!allObjects
                         && session.select(attribute -> attribute.changedInBackground)
@@ -122,15 +123,15 @@ final class SessionCache {
     }
 
     /** Saves what background threads have set, and evicts the sessions that have been idle longest. */
-    void maintain(int maxSize) {
+    public void maintain(int maxSize) {
         // Read the idle times once, because they must not change during the sort.
-        var idleMillis = new HashMap<KlatchSession, Long>();
-        List<KlatchSession> loaded = select(session -> session.views.state.newest() != 0);
+        var idleMillis = new HashMap<SharedSession, Long>();
+        List<SharedSession> loaded = select(session -> session.views.state.newest() != 0);
         loaded.forEach(session -> idleMillis.put(session, session.localIdleMillis()));
         loaded.sort(Comparator.comparing(idleMillis::get));
         boolean available = true;
         for (int i = 0; i < loaded.size(); i++) {
-            KlatchSession session = loaded.get(i);
+            SharedSession session = loaded.get(i);
             boolean evicts = (i >= maxSize || Listeners.isOverdue(session)) && !mustStayInMemory(session);
             available = available && flush(session, evicts);
             if (evicts) {
@@ -140,7 +141,7 @@ final class SessionCache {
         // Drop the timed-out sessions that klatch has never stored. Such a session was created outside a request, so no
         // browser has its cookie, and nothing else would remove it from the cache.
         select(session -> session.views.state.storedKey == null && Listeners.isOverdue(session))
-                .forEach(KlatchSession::evictIfUnused);
+                .forEach(SharedSession::evictIfUnused);
         // When the application uses an evicted HttpSession, the session is put back in the cache, and then loaded. If
         // the load fails, an empty session is left in the cache. Evict those again.
         select(session -> session.unloaded && !session.views.state.hasListener).forEach(this::evict);
@@ -151,13 +152,13 @@ final class SessionCache {
      * Reports whether a session has WebSockets, or values that only this JVM has. Such a session is never evicted,
      * because this server must close the sockets and unbind the values when the session ends.
      */
-    static boolean mustStayInMemory(KlatchSession session) {
+    static boolean mustStayInMemory(SharedSession session) {
         return !session.socketIds.isEmpty()
                 || !session.select(Attribute::isLocal).isEmpty();
     }
 
-    private void evict(KlatchSession session) {
-        KlatchSession contents;
+    private void evict(SharedSession session) {
+        SharedSession contents;
         synchronized (session.lock) {
             if (session.isInUse()
                     || mustStayInMemory(session)
@@ -180,7 +181,7 @@ final class SessionCache {
     /** Saves all cached sessions, and empties the cache. The sessions live on in klatch. */
     void close() {
         boolean available = true;
-        for (KlatchSession session : select(KlatchSession::isValid)) {
+        for (SharedSession session : select(SharedSession::isValid)) {
             session.passivate();
             available = available && flush(session, true);
         }

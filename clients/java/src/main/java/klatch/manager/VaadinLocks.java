@@ -1,4 +1,4 @@
-package klatch.tomcat;
+package klatch.manager;
 
 import java.util.Collection;
 import java.util.IdentityHashMap;
@@ -25,9 +25,9 @@ final class VaadinLocks implements AutoCloseable {
     private static final int WAIT_SECONDS = 5;
 
     private final Map<Object, Lock> held = new IdentityHashMap<>(1);
-    private final KlatchManager manager;
+    private final SharedManager manager;
 
-    VaadinLocks(KlatchManager manager) {
+    VaadinLocks(SharedManager manager) {
         this.manager = manager;
     }
 

@@ -1,4 +1,4 @@
-package klatch.tomcat;
+package klatch.manager;
 
 import java.lang.System.Logger.Level;
 import java.util.concurrent.TimeUnit;
@@ -9,12 +9,12 @@ import klatch.client.KlatchException;
 import klatch.client.Reply;
 import klatch.common.Revision;
 import klatch.common.Values;
+import klatch.manager.View.LockState;
+import klatch.manager.View.Stage;
 import klatch.session.Credentials;
 import klatch.session.RemoteSession;
 import klatch.session.RemoteSession.Outcome;
 import klatch.session.WebRequest;
-import klatch.tomcat.View.LockState;
-import klatch.tomcat.View.Stage;
 
 /**
  * Keeps the objects that a session's requests share in step with a {@link RemoteSession}, on behalf of one request or
@@ -24,7 +24,7 @@ final class StoredSession {
     private static final long MAX_RETRY_NANOS = TimeUnit.SECONDS.toNanos(13);
     private static final long RETRY_PAUSE_NANOS = TimeUnit.MILLISECONDS.toNanos(50);
 
-    final KlatchSession session;
+    final SharedSession session;
     final View view;
     /**
      * The calls to klatch. If it has the lock, the request may have lost that since, or have taken it only for one
@@ -39,7 +39,7 @@ final class StoredSession {
      */
     volatile State confirmed;
 
-    private final KlatchManager manager;
+    private final SharedManager manager;
     /**
      * The value of {@link State#lastSaved} when the request loaded the session. If the two differ, this server has
      * saved the session during the request.
@@ -56,7 +56,7 @@ final class StoredSession {
      * Opens a {@link View} of the session for a request. The exchange is null if the manager itself reads or saves the
      * session, outside any request. In that case, the calls to klatch do not reset the session's idle timeout.
      */
-    StoredSession(KlatchSession session, Exchange exchange) {
+    StoredSession(SharedSession session, Exchange exchange) {
         this.session = session;
         this.manager = session.klatch;
         WebRequest request = exchange == null ? new WebRequest() : exchange;
@@ -315,7 +315,7 @@ final class StoredSession {
      * the save can conflict like any unlocked one.
      *
      * <p>The clients for other frameworks send the save at once, and the node holds the call until the lock is free.
-     * Here, such a call would hold {@link KlatchSession#saving} all that time. If the request with the lock ran on this
+     * Here, such a call would hold {@link SharedSession#saving} all that time. If the request with the lock ran on this
      * server, it could then neither save nor release the lock. Also, other requests may change the shared objects
      * during the wait.
      */
@@ -437,8 +437,8 @@ final class StoredSession {
 
     /**
      * Restarts the session's idle timeout at the end of a slow request: one whose last call to klatch was over a tenth
-     * of that timeout ago. Tomcat counts idle time from the end of a request, but klatch counts from the last call.
-     * Without this extra call, the session would expire earlier than on a stock Tomcat.
+     * of that timeout ago. A container counts idle time from the end of a request, but klatch counts from the last call.
+     * Without this extra call, the session would expire earlier than under the container's own manager.
      */
     void touchIfSlow() {
         long timeout = TimeUnit.SECONDS.toNanos(session.getMaxInactiveInterval());
@@ -478,7 +478,7 @@ final class StoredSession {
                 session.replaceState(view.state, confirmed);
             }
             session.views.remove(view, failed);
-            if (session.getCreationTimeInternal() == 0) { // it was never loaded, so there is nothing to cache
+            if (session.container.times().created() == 0) { // it was never loaded, so there is nothing to cache
                 session.evictIfUnused();
             }
         }

@@ -1,4 +1,4 @@
-package klatch.tomcat;
+package klatch.manager;
 
 import java.util.ArrayList;
 import java.util.List;
@@ -11,21 +11,21 @@ import klatch.client.Reply;
 import klatch.client.Snapshot;
 import klatch.common.Names;
 import klatch.common.Revision;
+import klatch.manager.View.LockState;
+import klatch.manager.View.Stage;
 import klatch.session.Changes;
 import klatch.session.RemoteSession.Outcome;
 import klatch.session.Stamps;
 import klatch.session.WebRequest;
 import klatch.session.Write;
-import klatch.tomcat.View.LockState;
-import klatch.tomcat.View.Stage;
 
 /**
- * Tomcat's side of one save. The session's requests on this server share their objects, so each attempt holds
- * {@link KlatchSession#saving}, and collects the changes afresh.
+ * The manager's side of one save. The session's requests on this server share their objects, so each attempt holds
+ * {@link SharedSession#saving}, and collects the changes afresh.
  */
 final class Save implements Changes {
     private final StoredSession stored;
-    private final KlatchSession session;
+    private final SharedSession session;
     private final View view;
     private final boolean releases;
     private final boolean mayWait;

@@ -1,13 +1,12 @@
-package klatch.tomcat;
+package klatch.manager;
 
 import jakarta.servlet.AsyncContext;
 import jakarta.servlet.AsyncEvent;
 import jakarta.servlet.AsyncListener;
-import jakarta.servlet.RequestDispatcher;
 import jakarta.servlet.http.Cookie;
+import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import java.io.IOException;
-import java.util.Arrays;
 import java.util.HashSet;
 import java.util.Objects;
 import java.util.Set;
@@ -27,33 +26,29 @@ import klatch.servlet.RememberedDevice;
 import klatch.servlet.Requests;
 import klatch.servlet.SessionLock;
 import klatch.session.WebRequest;
-import org.apache.catalina.Session;
-import org.apache.catalina.connector.Request;
-import org.apache.catalina.connector.Response;
-import org.apache.coyote.ActionCode;
 
 /**
  * One HTTP request and its response. An Exchange loads the session before the application runs, and saves the session
  * before the browser can see the response.
  */
-final class Exchange extends WebRequest implements AsyncListener {
+public final class Exchange extends WebRequest implements AsyncListener {
     private static final ThreadLocal<Exchange> CURRENT = new ThreadLocal<>();
 
-    final KlatchManager manager;
+    public final SharedManager manager;
     /**
      * Whether requestUriIgnorePattern matches the request. Such a request runs without the browser's session. If it
      * starts a session, that session ends with the request.
      */
     final boolean ignored;
 
-    private final Request request;
-    private final Response response;
+    public final ContainerRequest container;
+    private final HttpServletRequest request;
+    private final HttpServletResponse response;
     private final String method;
     private final String path;
     private final boolean locksPath;
     private final LockedBlocks blocks = new LockedBlocks(this);
     private final SessionCookies cookies;
-    private final CommitHook hook;
     private final AtomicBoolean finished = new AtomicBoolean();
     /** The session IDs that the request has tried to load. A browser may send several session cookies. */
     private final Set<Key> tried = new HashSet<>();
@@ -64,13 +59,13 @@ final class Exchange extends WebRequest implements AsyncListener {
     private boolean replacedByLogin;
 
     /**
-     * Whether the request has ended, so that Tomcat may have reused its Request and Response objects. A locked block in
+     * Whether the request has ended, so that the container may have reused its Request and Response objects. A locked block in
      * another thread may still be running, and must no longer look at those objects.
      */
     private volatile boolean closed;
 
     /** The request's remember-me cookies. It is null if the request is {@link #ignored}, or has failed to load. */
-    volatile RememberedDevice device;
+    public volatile RememberedDevice device;
 
     private volatile StoredSession stored;
     private volatile KlatchException failure;
@@ -79,28 +74,27 @@ final class Exchange extends WebRequest implements AsyncListener {
     private volatile EventStream stream;
     private volatile TraceContext trace = TraceContext.NONE;
 
-    Exchange(KlatchManager manager, Request request, Response response) {
+    /** Begins an exchange. The caller must go on to {@link #load}, and in the end {@link #finish} it. */
+    public Exchange(SharedManager manager, ContainerRequest container) {
         this.manager = manager;
-        this.request = request;
-        this.response = response;
+        this.container = container;
+        request = container.request();
+        response = container.response();
         method = request.getMethod();
-        path = pathOf(request);
+        path = pathOf(container.decodedUri(), manager.contextPath());
         locksPath = manager.locks(method, path, request.getRequestURI());
-        // Set the attribute on Tomcat's low-level request. Unlike request.setAttribute, that calls no listeners, and
-        // the application cannot list or remove the attribute.
-        request.getCoyoteRequest().setAttribute(SessionLock.Provider.ATTRIBUTE, blocks);
-        ignored = manager.ignores(request.getDecodedRequestURI());
-        cookies = new SessionCookies(manager.getContext(), request, response);
-        hook = new CommitHook(
-                manager.responseFields, response.getCoyoteResponse(), this::beforeSending, this::isRecycled);
+        container.setHiddenAttribute(SessionLock.Provider.ATTRIBUTE, blocks);
+        ignored = manager.ignores(container.decodedUri());
+        cookies = new SessionCookies(container);
+        container.intercept(this::beforeSending, this::isRecycled);
     }
 
     /** Returns the exchange that the calling thread works for, or null if that is unknown. */
-    static Exchange current() {
+    public static Exchange current() {
         return CURRENT.get();
     }
 
-    static void setCurrent(Exchange exchange) {
+    public static void setCurrent(Exchange exchange) {
         CURRENT.set(exchange);
     }
 
@@ -109,12 +103,19 @@ final class Exchange extends WebRequest implements AsyncListener {
      * this header with a session. When a later call sends it back, the node knows which state of the session the
      * request has seen.
      */
-    static String currentProof() {
+    public static String currentProof() {
         return current() == null ? null : current().credentials.proof;
     }
 
+    /** Lets the calling thread's request remember its span. Call it whenever the application asks for its session. */
+    public static void noteSpan() {
+        if (current() != null) {
+            current().updateTrace();
+        }
+    }
+
     /** Returns the valid session of the calling thread's request, or null. */
-    static KlatchSession currentSession() {
+    public static SharedSession currentSession() {
         StoredSession used = current() == null ? null : current().stored;
         return used != null && used.session.isValid() ? used.session : null;
     }
@@ -124,7 +125,7 @@ final class Exchange extends WebRequest implements AsyncListener {
      * request, such as Spring Boot's, often ends its span before the session is saved. The save then continues the
      * span in which the application last got the session.
      */
-    TraceContext updateTrace() {
+    private TraceContext updateTrace() {
         if (!ignored) {
             trace = manager.client.tracing.current().or(trace);
         }
@@ -132,22 +133,22 @@ final class Exchange extends WebRequest implements AsyncListener {
     }
 
     /** Loads the request's session, if it has one, and reports whether the request may proceed. */
-    boolean load() {
+    public boolean load() {
         if (ignored) {
-            Compatibility.recycleSessionInfo(request);
+            container.forgetSession();
             manager.runInApplication(() ->
                     showCookies(manager.rememberCookies.removeFrom(request.getCookies(), request.getServletContext())));
             return true;
         }
         Supplier<CacheHook> cacheHooks = manager.client.cacheHooks;
         if (cacheHooks != null) {
-            request.getCoyoteRequest().setAttribute(CacheHook.ATTRIBUTE, cacheHooks.get());
+            container.setHiddenAttribute(CacheHook.ATTRIBUTE, cacheHooks.get());
         }
         long refusalsBefore = manager.lockWaiters.refusals();
         try {
             for (String id : cookies.requestedIds()) {
                 if (stored == null && load(manager.keyOf(id))) {
-                    request.setRequestedSessionId(id);
+                    container.setRequestedSessionId(id);
                 }
             }
             followRequest();
@@ -155,11 +156,13 @@ final class Exchange extends WebRequest implements AsyncListener {
         } catch (RuntimeException e) {
             fail(e);
             if (locksPath && manager.lockWaiters.refusals() != refusalsBefore) {
-                // While this request was loading, LockWaiters has refused it or another request, so Tomcat is short of
-                // threads. After the error page, Tomcat would use this thread to read the rest of the request's body,
+                // While this request was loading, LockWaiters has refused it or another request, so the container is
+                // short of
+                // threads. After the error page, the container would use this thread to read the rest of the request's
+                // body,
                 // which an attacker may never send. Close the connection instead, although the browser may then miss
                 // the error page.
-                request.getCoyoteRequest().action(ActionCode.DISABLE_SWALLOW_INPUT, null);
+                container.skipBody();
             }
         }
         return failure == null;
@@ -176,8 +179,7 @@ final class Exchange extends WebRequest implements AsyncListener {
     /** Replaces the cookies that the application finds in the request. Null leaves them alone. */
     private void showCookies(Cookie[] visible) {
         if (visible != null) {
-            request.clearCookies();
-            Arrays.stream(visible).forEach(request::addCookie);
+            container.setCookies(visible);
         }
     }
 
@@ -191,7 +193,7 @@ final class Exchange extends WebRequest implements AsyncListener {
         }
         saveNewId(key);
         stored = manager.cache.open(key, this);
-        KlatchSession session = stored.session;
+        SharedSession session = stored.session;
         if (!stored.load(cookies.version(), locksPath) || endIfUnreadable()) {
             credentials.requestedKey = Objects.requireNonNullElse(credentials.requestedKey, key);
             replacedByLogin |= stored.remote.replaced;
@@ -214,7 +216,7 @@ final class Exchange extends WebRequest implements AsyncListener {
         if (manager.ignoresUnreadable || manager.decoder.decodeAll(stored.view.state, stored.session)) {
             return false;
         }
-        manager.runInApplication(stored.session::expire);
+        manager.runInApplication(() -> stored.session.expire(true));
         credentials.forgetSession();
         return true;
     }
@@ -224,10 +226,10 @@ final class Exchange extends WebRequest implements AsyncListener {
      * request's session now. Otherwise klatch would not know the key yet, and this request would find no session.
      *
      * <p>This is for an application that creates a session and, before responding, sends an HTTP request with the new
-     * cookie to its own server. That works on a stock Tomcat, so it must work here.
+     * cookie to its own server. That works under the container's own manager, so it must work here.
      */
     private void saveNewId(Key key) {
-        KlatchSession session = manager.cache.get(key);
+        SharedSession session = manager.cache.get(key);
         Exchange issuer = session == null ? null : session.issuerOfUnsavedId();
         StoredSession unsaved = issuer == null ? null : issuer.stored;
         if (unsaved != null && unsaved.session == session && !issuer.ignored && issuer.failure == null) {
@@ -237,16 +239,16 @@ final class Exchange extends WebRequest implements AsyncListener {
     }
 
     /**
-     * Makes this exchange and Tomcat's Request object use the same session. If the Request has another session, which a
+     * Makes this exchange and the container's Request object use the same session. If the Request has another session, which a
      * background thread or a valve has created, the exchange switches to it.
      *
      * <p>The lookup also makes the Request cache its session. A background thread that calls getSession later then need
      * not ask the manager, which could not tell which request that thread works for.
      */
     private void followRequest() {
-        Session session = request.getSessionInternal(false);
-        if (session instanceof KlatchSession && (stored == null || stored.session != session)) {
-            adopt((KlatchSession) session);
+        SharedSession session = container.session();
+        if (session != null && (stored == null || stored.session != session)) {
+            adopt(session);
         }
     }
 
@@ -254,7 +256,7 @@ final class Exchange extends WebRequest implements AsyncListener {
      * Returns the session with the given key, or null. If this request has already loaded that session, klatch is not
      * called again.
      */
-    KlatchSession find(Key key) {
+    public SharedSession find(Key key) {
         if (ignored || failure != null) {
             return null;
         }
@@ -262,7 +264,7 @@ final class Exchange extends WebRequest implements AsyncListener {
         try {
             if (stored == null && requested) {
                 // Normally this key has already been tried, and load does nothing. But a valve that runs after
-                // KlatchValve may have changed the request's session ID with setRequestedSessionId.
+                // klatch's valve may have changed the request's session ID with setRequestedSessionId.
                 load(key);
             }
         } catch (KlatchException e) {
@@ -279,7 +281,7 @@ final class Exchange extends WebRequest implements AsyncListener {
      * Makes a newly created session the one that this request saves. Any unsaved changes to the request's previous
      * session are discarded.
      */
-    void adopt(KlatchSession session) {
+    void adopt(SharedSession session) {
         if (stored != null) {
             stored.close(true);
         }
@@ -288,7 +290,7 @@ final class Exchange extends WebRequest implements AsyncListener {
         stored.join();
     }
 
-    String requestedCookie(String otherwise) {
+    public String requestedCookie(String otherwise) {
         return Objects.requireNonNullElse(request.getRequestedSessionId(), otherwise);
     }
 
@@ -298,7 +300,7 @@ final class Exchange extends WebRequest implements AsyncListener {
      * count.
      */
     boolean isPendingAsync() {
-        return request.getAsyncContextInternal() != null && !isCommitted() && !isRecycled();
+        return container.asyncContext() != null && !isCommitted() && !isRecycled();
     }
 
     @Override
@@ -308,7 +310,8 @@ final class Exchange extends WebRequest implements AsyncListener {
 
     @Override
     public String method() {
-        // Prefer the Request's current method to the one noted at the start: after a FORM login, Tomcat turns a GET
+        // Prefer the Request's current method to the one noted at the start: after a FORM login, the container turns a
+        // GET
         // into the POST that the login had interrupted. But once this request has ended, the Request may be reused.
         return closed || isRecycled() ? method : request.getMethod();
     }
@@ -345,25 +348,25 @@ final class Exchange extends WebRequest implements AsyncListener {
 
     @Override
     public Reply await(Supplier<Reply> call, Reply refusal) {
-        return manager.lockWaiters.await(request.getConnector(), call, refusal);
+        return manager.lockWaiters.await(container.workers(), call, refusal);
     }
 
     @Override
     public Reply awaitTurn(Supplier<Reply> call) {
-        return manager.lockWaiters.awaitTurn(request.getConnector(), call);
+        return manager.lockWaiters.awaitTurn(container.workers(), call);
     }
 
     int status() {
         return response.getStatus();
     }
 
-    void fail(RuntimeException e) {
+    public void fail(RuntimeException e) {
         failure = e instanceof KlatchException ? (KlatchException) e : new KlatchException(500, e.toString(), e);
     }
 
     /** Reports whether this manager has given the request a session, even if that session has ended since. */
     boolean hasHadSession() {
-        return request.getSessionInternal(false) != null || stored != null;
+        return container.session() != null || stored != null;
     }
 
     /**
@@ -461,10 +464,9 @@ final class Exchange extends WebRequest implements AsyncListener {
             blocks.whenIdle(this::abandonLock);
         }
         if (failure != null && response.isCommitted()) {
-            abort();
+            container.abort(failure);
         } else if (failure != null) {
-            response.getCoyoteResponse().reset();
-            hook.replaceBody(beginFailurePage());
+            container.replaceWhileSending(new FailurePage(manager, failure.getStatus()));
         } else if (stored != null && stored.remote.hasLock() && Requests.isStreamOrDownload(response)) {
             blocks.whenIdle(this::unlockStream);
         }
@@ -472,7 +474,7 @@ final class Exchange extends WebRequest implements AsyncListener {
 
     private void watchIfEventStream() {
         if (stream == null && !storedUser().isEmpty() && Headers.isEventStream(response.getContentType())) {
-            stream = EventStream.watch(this, stored.session, storedUser(), hook);
+            stream = EventStream.watch(this, stored.session, storedUser(), container);
         }
     }
 
@@ -540,7 +542,7 @@ final class Exchange extends WebRequest implements AsyncListener {
      *       new ID to the attacker's request.
      * </ol>
      *
-     * <p>Tomcat does know the right request, and updates getRequestedSessionId only there. So if this request has the
+     * <p>The container does know the right request, and updates getRequestedSessionId only there. So if this request has the
      * new ID, but getRequestedSessionId does not return it, the guess was wrong.
      */
     private void checkChangeOfId() {
@@ -558,7 +560,7 @@ final class Exchange extends WebRequest implements AsyncListener {
 
     private void setCookies() {
         if (ignored || (stored != null && stored.remote.lostPage)) {
-            cookies.withhold();
+            container.withholdSessionCookie();
         } else if (!hasSession()) {
             if (credentials.deletedKey != null
                     || (stored == null && credentials.requestedKey != null && !replacedByLogin)) {
@@ -568,13 +570,12 @@ final class Exchange extends WebRequest implements AsyncListener {
                 // Another request has ended this request's session, and the browser may have logged in again since. If
                 // this response sets a session cookie, as after changeSessionId, remove it, or it would overwrite that
                 // login's cookie.
-                cookies.withhold();
+                container.withholdSessionCookie();
             }
         } else if (!stored.remote.replaced) {
             Key key = stored.view.state.key;
-            boolean rerouted = manager.getJvmRoute() != null && !key.cookie().equals(request.getRequestedSessionId());
-            if (rerouted && key.equals(credentials.requestedKey) && isStillCurrent(key)) {
-                request.changeSessionId(key.cookie());
+            if (container.hasOtherRoute(key.cookie()) && key.equals(credentials.requestedKey) && isStillCurrent(key)) {
+                container.reroute(key.cookie());
             }
             if (stored.savedVersion() != 0) {
                 cookies.setVersion(stored.savedVersion());
@@ -600,29 +601,37 @@ final class Exchange extends WebRequest implements AsyncListener {
     }
 
     /** Arranges for {@link #finish} to run when the asynchronous request completes. */
-    void finishLater() {
-        async = request.getAsyncContextInternal();
+    public void finishLater() {
+        async = container.asyncContext();
         async.addListener(this);
         watchdog = manager.timers.scheduleWithFixedDelay(this::closeIfRecycled, 1, 1, TimeUnit.SECONDS);
     }
 
     /**
-     * Reports whether Tomcat has recycled the Request and Response objects, which may be serving another user by now.
-     * After some errors, Tomcat recycles them without calling onComplete.
+     * Reports whether the container has recycled the Request and Response objects, which may be serving another user by now.
+     * After some errors, a container recycles them without calling onComplete.
      */
     private boolean isRecycled() {
-        return async != null && async != request.getAsyncContextInternal();
+        return async != null && async != container.asyncContext();
     }
 
     private void closeIfRecycled() {
         if (isRecycled()) {
             watchdog.cancel(false);
-            stopWatching();
-            if (!finished.getAndSet(true) && stored != null) {
-                closed = true;
-                blocks.whenIdle(() -> closeSession(true));
-                endTurn();
-            }
+            abandon();
+        }
+    }
+
+    /**
+     * Ends a request that the container has dropped without {@link #finish}, and discards its unsaved changes. After
+     * finish, it does nothing.
+     */
+    public void abandon() {
+        stopWatching();
+        if (!finished.getAndSet(true) && stored != null) {
+            closed = true;
+            blocks.whenIdle(() -> closeSession(true));
+            endTurn();
         }
     }
 
@@ -630,7 +639,7 @@ final class Exchange extends WebRequest implements AsyncListener {
      * Ends the request, and saves its remaining changes. If loading or saving the session has failed, the response is
      * replaced with an error page, or aborted if it has already begun.
      */
-    void finish() throws IOException {
+    public void finish() throws IOException {
         if (finished.getAndSet(true)) {
             return;
         }
@@ -638,7 +647,7 @@ final class Exchange extends WebRequest implements AsyncListener {
             watchdog.cancel(false);
         }
         stopWatching();
-        hook.remove();
+        container.stopIntercepting();
         try {
             save(!blocks.isRunning());
         } finally {
@@ -648,21 +657,12 @@ final class Exchange extends WebRequest implements AsyncListener {
             return;
         }
         manager.engine.report(failure);
-        if (hook.hasReplacedBody()) {
-            response.setSuspended(true); // drops what is left in the buffers
-        } else if (response.isCommitted()) {
-            abort();
-        } else {
-            request.removeAttribute(RequestDispatcher.ERROR_EXCEPTION);
-            response.setSuspended(false);
-            response.reset();
-            response.getOutputStream().write(beginFailurePage());
-        }
+        container.respondWith(new FailurePage(manager, failure.getStatus()), failure);
     }
 
     private void close() {
         if (stored != null) {
-            KlatchSession session = stored.session;
+            SharedSession session = stored.session;
             if (response.getStatus() == HttpServletResponse.SC_SWITCHING_PROTOCOLS) {
                 session.socketIds.add(session.key().cookie());
             }
@@ -675,8 +675,8 @@ final class Exchange extends WebRequest implements AsyncListener {
         endTurn();
         if (failure != null || !hasSession()) {
             // The access log will ask for the request's session, and that lookup could cost a call to klatch. Without a
-            // requested ID, Tomcat skips the lookup.
-            request.setRequestedSessionId(null);
+            // requested ID, the container skips the lookup.
+            container.setRequestedSessionId(null);
         }
     }
 
@@ -689,27 +689,13 @@ final class Exchange extends WebRequest implements AsyncListener {
         }
     }
 
-    /** Sets the status and headers of the error page for {@link #failure}, and returns the page's body. */
-    private byte[] beginFailurePage() {
-        FailurePage page = FailurePage.of(manager.getContext(), failure.getStatus());
-        var head = response.getCoyoteResponse();
-        head.setStatus(failure.getStatus());
-        head.setContentType(page.contentType);
-        if (failure.getStatus() == 503) {
-            head.setHeader("Retry-After", "1");
-        }
-        return page.body;
-    }
-
-    private void abort() {
-        response.getCoyoteResponse().action(ActionCode.CLOSE_NOW, failure);
-    }
-
     @Override
     public void onComplete(AsyncEvent event) throws IOException {
-        // If this thread is still inside KlatchValve for this request, an error page may have yet to run. Leave it to
+        // If this thread is still inside klatch's valve for this request, an error page may have yet to run. Leave it
+        // to
         // the valve to call finish afterwards.
-        if (current() != this) {
+        // A locked block also makes this request the thread's current one, but never calls finish.
+        if (current() != this || blocks.isRunningInThisThread()) {
             finish();
         }
     }
@@ -726,9 +712,8 @@ final class Exchange extends WebRequest implements AsyncListener {
     public void onError(AsyncEvent event) {}
 
     /** Returns the path that lockPaths applies to. It is decoded, and has no context path and no path parameters. */
-    private static String pathOf(Request request) {
-        String uri = request.getDecodedRequestURI();
-        int start = request.getContext().getPath().length();
+    private static String pathOf(String uri, String contextPath) {
+        int start = contextPath.length();
         return uri.length() > start ? uri.substring(start) : "/";
     }
 }

@@ -1,4 +1,4 @@
-package klatch.tomcat;
+package klatch.manager;
 
 import java.util.Map;
 import java.util.Set;
@@ -11,7 +11,7 @@ import klatch.common.Revision;
 /**
  * What one request has read and saved so far. The request's next save sends this along with its snapshot, so that
  * klatch can detect conflicts. The snapshot normally comes from the {@link State} that the session's requests on this
- * server share. A History is guarded by {@link KlatchSession#lock}.
+ * server share. A History is guarded by {@link SharedSession#lock}.
  */
 final class History {
     final Reads reads = new Reads();

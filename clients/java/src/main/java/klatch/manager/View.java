@@ -1,4 +1,4 @@
-package klatch.tomcat;
+package klatch.manager;
 
 import java.util.ArrayList;
 import java.util.ConcurrentModificationException;
@@ -20,7 +20,7 @@ import klatch.common.Values;
 
 /**
  * One request's use of a session: which attributes the request may have changed, and which of them it must save. A View
- * is guarded by {@link KlatchSession#lock}, but {@link #encode} and {@link #possiblyUnchanged} are called without that
+ * is guarded by {@link SharedSession#lock}, but {@link #encode} and {@link #possiblyUnchanged} are called without that
  * monitor.
  *
  * <p>Requests on one server share the attributes' Java objects, so nobody can tell which request has changed an object
@@ -113,8 +113,8 @@ final class View {
     /** Whether the session had no user when this request loaded or last saved it. */
     private boolean sawGuest;
 
-    private final KlatchSession session;
-    private final KlatchManager manager;
+    private final SharedSession session;
+    private final SharedManager manager;
     /**
      * The attributes that the request may have changed: those that it has assigned, and those whose objects
      * getAttribute has returned to it, since it can change an object in place.
@@ -143,7 +143,7 @@ final class View {
     /** The {@linkplain Views#nextEncoding sequence number} of the request's latest serialization. */
     private long lastEncoding;
 
-    View(KlatchSession session, State state, Exchange exchange) {
+    View(SharedSession session, State state, Exchange exchange) {
         this.session = session;
         this.manager = session.klatch;
         this.state = state;
@@ -443,7 +443,7 @@ final class View {
      *   <li>Each serialization gives different bytes of the same length, as when writeObject adds the current time.
      * </ul>
      *
-     * <p>This method may serialize the objects again, so the caller must not hold {@link KlatchSession#lock}.
+     * <p>This method may serialize the objects again, so the caller must not hold {@link SharedSession#lock}.
      */
     Set<String> possiblyUnchanged() {
         var names = new HashSet<String>();
@@ -486,7 +486,7 @@ final class View {
 
     /**
      * Serializes the values that the request may have changed, into each one's {@link Attribute#encoded}. Serialization
-     * runs application code, so the caller must not hold {@link KlatchSession#lock}.
+     * runs application code, so the caller must not hold {@link SharedSession#lock}.
      *
      * @param last whether this call begins the request's last save
      */

@@ -1,4 +1,4 @@
-package klatch.tomcat;
+package klatch.manager;
 
 import java.util.HashSet;
 import java.util.Map;
@@ -9,13 +9,13 @@ import klatch.common.Revision;
 import klatch.common.Values;
 
 /**
- * One session attribute. It is guarded by {@link KlatchSession#lock}.
+ * One session attribute. It is guarded by {@link SharedSession#lock}.
  *
  * <p>A change passes through four fields. The application changes {@link #value}, and a request serializes the value
  * into {@link #encoded}. The encoded value is in {@link #sending} while its save is in flight, and in {@link #stored}
  * once the save has succeeded.
  */
-final class Attribute {
+public final class Attribute {
     /** Stands in for the encoded value of an attribute that is absent or has been removed. */
     static final Object REMOVED = Call.REMOVED;
     /** The key in the JSON object of a {@link #placeholder()}, as in <code>{"Local":"5f1c..."}</code>. */
@@ -46,7 +46,7 @@ final class Attribute {
     /** The encoded value that a save in flight is sending to klatch, or null. */
     Object sending;
     /** The encoded value that klatch stores, as of this server's last read or save. */
-    Object stored;
+    public Object stored;
     /**
      * The requests that may have made the value's unsaved changes: the request that has assigned the value, and all
      * requests that got the object from getAttribute. The changes may be based on anything that these requests have

@@ -1,4 +1,4 @@
-package klatch.tomcat;
+package klatch.manager;
 
 import java.util.ArrayList;
 import java.util.List;
@@ -46,6 +46,10 @@ final class LockedBlocks implements SessionLock.Provider {
                 return block.run();
             }
         }
+    }
+
+    boolean isRunningInThisThread() {
+        return turn.isHeldByCurrentThread();
     }
 
     synchronized boolean isRunning() {

@@ -1,4 +1,4 @@
-package klatch.tomcat;
+package klatch.manager;
 
 import java.util.ArrayList;
 import java.util.Collection;
@@ -17,7 +17,7 @@ import klatch.common.Revision;
 
 /**
  * This server's copy of a session's attributes, user and version. A change of the session's ID creates a new State. A
- * State is guarded by {@link KlatchSession#lock}.
+ * State is guarded by {@link SharedSession#lock}.
  *
  * <p>Concurrent requests on this server normally share one State, and so one snapshot. Each save adds its writes to
  * that snapshot. To klatch, these requests look like one request that saves several times, so they never conflict with

@@ -1,4 +1,4 @@
-package klatch.tomcat;
+package klatch.manager;
 
 import java.io.ByteArrayOutputStream;
 import java.io.IOException;
@@ -26,21 +26,21 @@ import klatch.common.Values;
  * <p>A string, boolean or number becomes JSON, and anything else is serialized into a ByteBuffer. If one value is or
  * contains another, both become one {@link Group}. Null becomes {@link Attribute#REMOVED}.
  */
-final class Encoder {
+public final class Encoder {
     private static final int MAX_ATTEMPTS = 10;
     /**
      * A substring of the attribute names under which Spring stores the destruction callbacks of session-scoped beans.
      * {@link #warnAboutSharedObjects} skips these attributes. They all refer to the same bean post-processors, but it
      * does no harm if each callback gets its own copy of those when it is deserialized.
      */
-    static final String SPRING_CALLBACK = ".DESTRUCTION_CALLBACK.";
+    public static final String SPRING_CALLBACK = ".DESTRUCTION_CALLBACK.";
 
     /** The encoded value of each attribute, by name, except for the attributes in {@link #failures}. */
-    final Map<String, Object> encoded = new HashMap<>();
+    public final Map<String, Object> encoded = new HashMap<>();
 
     final Map<String, KlatchException> failures = new HashMap<>();
 
-    private final KlatchManager manager;
+    private final SharedManager manager;
     private final Map<String, Object> values;
     /** For each serialized attribute, by name, all the objects that its serialization has written. */
     private final Map<String, List<Object>> contents = new TreeMap<>();
@@ -51,7 +51,7 @@ final class Encoder {
     private final Map<String, Set<String>> groups = new HashMap<>();
 
     /** Encodes the given values into {@link #encoded}. Serialization runs application code, such as writeObject. */
-    Encoder(KlatchManager manager, Map<String, Object> values) {
+    public Encoder(SharedManager manager, Map<String, Object> values) {
         this.manager = manager;
         this.values = values;
         values.forEach(this::encode);
@@ -169,7 +169,7 @@ final class Encoder {
             String quoted =
                     Names.unescape(name).replaceAll("[\\[\\]\\\\^]", "\\\\$0").replaceAll("[.$*+?(){}|]", "[$0]");
             String filter = "(?!" + quoted + "$).*";
-            String setting = manager.nameOf("sessionAttributeNameFilter", "klatch.session-attribute-name-filter");
+            String setting = manager.nameOf("sessionAttributeNameFilter");
             message += ". Make it serializable. If other servers can do without it, keep it in one JVM by setting "
                     + setting + " to " + filter;
         }
@@ -180,7 +180,7 @@ final class Encoder {
      * An ObjectOutputStream that also adds the objects that it writes to a list, except for strings, booleans and
      * numbers.
      */
-    private static final class RecordingStream extends ObjectOutputStream {
+    private final class RecordingStream extends ObjectOutputStream {
         private final List<Object> objects;
 
         RecordingStream(OutputStream out, List<Object> objects) throws IOException {
@@ -190,11 +190,11 @@ final class Encoder {
         }
 
         @Override
-        protected Object replaceObject(Object object) {
+        protected Object replaceObject(Object object) throws IOException {
             if (!Values.isPlain(object)) {
                 objects.add(object);
             }
-            return object;
+            return manager.storedFormOf(object);
         }
     }
 }

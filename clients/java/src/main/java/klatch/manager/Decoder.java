@@ -1,4 +1,4 @@
-package klatch.tomcat;
+package klatch.manager;
 
 import jakarta.servlet.http.HttpSessionActivationListener;
 import java.io.ByteArrayInputStream;
@@ -7,48 +7,34 @@ import java.nio.ByteBuffer;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.regex.Pattern;
 import klatch.common.Deserializer;
 import klatch.common.Group;
 import klatch.common.Names;
 import klatch.common.Values;
-import org.apache.catalina.Context;
-import org.apache.catalina.util.CustomObjectInputStream;
 
 /** Turns stored attributes into objects. It is the inverse of {@link Encoder}. */
 final class Decoder {
-    /**
-     * A serial filter pattern that allows the classes of Tomcat's own session data: the principal, and the HTTP request
-     * that a FORM login has interrupted.
-     */
-    private static final String TOMCAT = "org.apache.catalina.realm.GenericPrincipal;"
-            + "org.apache.catalina.realm.GenericPrincipal$*;org.apache.catalina.connector.CoyotePrincipal;"
-            + "org.apache.catalina.authenticator.SavedRequest;jakarta.servlet.http.Cookie;"
-            + "org.apache.tomcat.util.buf.AbstractChunk;org.apache.tomcat.util.buf.ByteChunk";
-
     /**
      * The values that the current thread is decoding. Their readObject or sessionDidActivate may call getAttribute for
      * the same attribute, which must not start decoding it again.
      */
     private final ThreadLocal<Map<Attribute, Object>> unfinished = ThreadLocal.withInitial(HashMap::new);
 
-    private final KlatchManager manager;
+    private final SharedManager manager;
     private final Deserializer forApplication;
-    private final Deserializer forTomcat;
-    private final Pattern allowedClasses;
+    private final Deserializer forContainer;
 
-    Decoder(KlatchManager manager, String serialFilter, Pattern allowedClasses) {
+    Decoder(SharedManager manager, String serialFilter) {
         this.manager = manager;
         this.forApplication = new Deserializer(serialFilter);
-        this.forTomcat = new Deserializer(TOMCAT + ";" + serialFilter);
-        this.allowedClasses = allowedClasses;
+        this.forContainer = new Deserializer(manager.containerClasses() + ";" + serialFilter);
     }
 
     /**
      * Decodes the attributes that this server has not decoded yet, and reports whether all attributes of the session
      * are readable.
      */
-    boolean decodeAll(State state, KlatchSession session) {
+    boolean decodeAll(State state, SharedSession session) {
         List<Attribute> pending;
         synchronized (session.lock) {
             pending = state.select(attribute -> !attribute.decoded || attribute.unreadable);
@@ -67,7 +53,7 @@ final class Decoder {
      * decodes it, and all return the first result. Waiting for another thread could deadlock, because decoding runs
      * application code, which may need a monitor that the waiting thread holds.
      */
-    Object valueOf(Attribute attribute, State state, KlatchSession session) {
+    Object valueOf(Attribute attribute, State state, SharedSession session) {
         List<Attribute> members;
         Object stored;
         synchronized (session.lock) {
@@ -133,13 +119,9 @@ final class Decoder {
 
     private Map<String, Object> deserialize(List<String> names, ByteBuffer bytes)
             throws IOException, ClassNotFoundException {
-        Context context = manager.getContext();
-        ClassLoader loader = context.getLoader().getClassLoader();
         boolean internal = names.stream().allMatch(Names::isInternal);
-        Pattern allowed = internal ? null : allowedClasses;
-        Deserializer deserializer = internal ? forTomcat : forApplication;
+        Deserializer deserializer = internal ? forContainer : forApplication;
         var source = new ByteArrayInputStream(bytes.array());
-        return deserializer.read(
-                new CustomObjectInputStream(source, loader, context.getLogger(), allowed, false), names);
+        return deserializer.read(manager.newInputStream(source, internal), names);
     }
 }
