@@ -13,6 +13,8 @@ type ownSettings struct{ name, timeout, cookie, locks string }
 // frameworks is keyed by the names that clients send with a save; see "Saving" in docs/contributing/clients.md.
 var frameworks = map[string]ownSettings{
 	"tomcat": {"Tomcat", "<session-timeout> in web.xml", "<cookie-config> in web.xml", "lockPaths of <Manager>"},
+	"glassfish": {"GlassFish", "<session-timeout> in web.xml", "<cookie-config> in web.xml",
+		"the property lockPaths in glassfish-web.xml"},
 	"spring-boot": {"Spring Boot", "server.servlet.session.timeout (with Spring Session, spring.session.timeout)",
 		"server.servlet.session.cookie.*", "klatch.lock-paths"},
 	"webflux": {"WebFlux", "spring.session.timeout", "server.reactive.session.cookie.*", "ReactiveSessionLock"},

@@ -18,6 +18,7 @@ type lockSetting struct {
 
 var lockSettings = map[string]lockSetting{
 	"tomcat":      {`lockPaths="%s"`, false, "SessionLock.call(request, () -> …)"},
+	"glassfish":   {`<property name="lockPaths" value="%s"/>`, false, "SessionLock.call(request, () -> …)"},
 	"spring-boot": {`klatch.lock-paths=%s`, false, "SessionLock.call(request, () -> …)"},
 	"webflux":     {"", false, "ReactiveSessionLock.call(exchange, () -> …)"},
 	"express":     {`lockPaths: [%s]`, true, "await store.withLock(req, fn), behind store.middleware"},

@@ -14,7 +14,7 @@ import (
 // Any other save merges, except for an attribute that it has read, and that an action or a locked save has changed.
 
 // sharingObjects has the frameworks with a session manager, unless their save is ByAttribute.
-var sharingObjects = []string{"tomcat", "spring-boot"}
+var sharingObjects = []string{"tomcat", "glassfish", "spring-boot"}
 
 // mergesByAttribute reports whether a save of own is Spring Session's. Across a login or rotation, reads are validated
 // as for any framework, because one of the requests may be an attacker's.
