@@ -8,13 +8,14 @@ import (
 const (
 	sessionSchema   = 2
 	sessionFields   = 29
-	sessionAppended = 7
+	sessionAppended = 8
 	leaseFields     = 5
 	endFields       = 4
 	graceFields     = 4
 	noticeFields    = 4
 	repeatFields    = 2
 	rememberFields  = 2
+	twinFields      = 3
 )
 
 // Lease is a lock on a session: until it expires, only its holder may change the session's attributes. A Lease is
@@ -63,6 +64,14 @@ type Notice struct {
 type Repeat struct {
 	Shown  []string // the attributes that later requests with the old ID still see: its CSRF tokens
 	Issued Version  // the first version of the successor, or 0 if the guest's values are in another session
+}
+
+// Twin names the other session of a double click on a guest's login, which has the guest's values. It counts only while
+// neither session has changed. Like a [Lease], it is immutable.
+type Twin struct {
+	ID      string
+	Changed Version // that session's [Session.Changed]
+	Own     Version // this session's, because nodes of 0.4.0 preserve a Twin when they change the session
 }
 
 // RememberMe is a record's part in a "remember me" login. Like a [Lease], it is immutable.
@@ -127,6 +136,8 @@ type Session struct {
 	ActionChange Version
 	// PagesAfter, unless it is 0, is a version after which only pages have changed the session.
 	PagesAfter Version
+
+	Twin *Twin // nil for most sessions
 
 	newer *NewerElements
 }
@@ -252,6 +263,11 @@ func (s *Session) wire(c *Codec) {
 		if until != s.Changed && s.PagesAfter != 0 {
 			s.PagesAfter = 0
 		}
+	}
+	if c.Appended(1) && optional(c, &s.Twin, twinFields) {
+		c.String(&s.Twin.ID)
+		c.Version(&s.Twin.Changed)
+		c.Version(&s.Twin.Own)
 	}
 	c.Newer(&s.newer)
 }

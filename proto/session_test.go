@@ -25,6 +25,7 @@ func sampleSession() *Session {
 		}, nil),
 		RemindedUntil: 15, Notice: &Notice{Session: "id", User: "ann", Queued: 16, Claimed: 17},
 		LoginAge: time.Second, Nonce: 5, Parent: 6, Request: 7, Saves: []uint64{8},
+		Twin:  &Twin{ID: "twin", Changed: 10, Own: 11},
 		Grace: &Grace{Cleared: true, Written: []string{"cart"}, Added: []string{"n"}},
 		End:   &End{At: 13, Deleted: true, Successor: "next", Until: time.UnixMilli(1_700_000_002_000)},
 	}

@@ -44,6 +44,7 @@ type LoadOptions struct {
 	Lazy bool
 
 	locked bool // the request has a lock token, which only a request that may save gets
+	visits bool // the request has the session's cookie, but records its access itself
 }
 
 func (o LoadOptions) use() use { return use{passive: o.Passive, byCookie: o.ByCookie, proof: o.Proof} }
@@ -77,6 +78,9 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 	entry, err := m.sessions.fetchFor(ctx, m.application, key, rules.ParseOrigin(opts.Proof).ID, want)
 	if err != nil {
 		return nil, err
+	}
+	if opts.ByCookie || opts.visits {
+		entry = m.sessions.takeFromTwin(ctx, entry, opts.Proof)
 	}
 	access := m.sessions.accessTo(entry.Value, began, opts.Proof)
 	if rules.Forgotten(entry.Value, access, began) {

@@ -131,6 +131,9 @@ func (k Locker) lockable(ctx context.Context, id string, level Level, opts Lease
 	if err != nil {
 		return nil, err
 	}
+	if !opts.forWrite {
+		entry = k.sessions.takeFromTwin(ctx, entry, opts.Proof)
+	}
 	access := k.sessions.accessTo(entry.Value, opts.Began, opts.Proof)
 	if rules.Forgotten(entry.Value, access, opts.Began) {
 		return nil, rules.ErrNotFound

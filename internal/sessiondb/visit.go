@@ -50,6 +50,7 @@ func (m *Manager) Open(ctx context.Context, token Token, opts LoadOptions) (*Ses
 func (m *Manager) LoadCookie(ctx context.Context, spare *Session, token Token, opts LoadOptions) (*Session, error) {
 	opts.After = max(opts.After, token.Version)
 	opts.Passive = true
+	opts.visits = true
 	opts.ByCookie = false
 	s, err := m.loadInto(ctx, spare, token.Secret.ID(), opts)
 	if err != nil {

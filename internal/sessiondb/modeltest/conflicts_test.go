@@ -125,6 +125,12 @@ func (x race) wins() bool {
 	return !missed && !x.undoesRemoval(x.latest())
 }
 
+// outranksPages reports whether the save wins because only pages have overtaken it, and it cannot be dropped.
+func (x race) outranksPages(k kind) bool {
+	onlyPages := x.secret.viewed != 0 && x.secret.viewed <= x.revision
+	return x.asksForTurns() && onlyPages && !x.mayDrop(k) && !x.undoesRemoval(x.latest())
+}
+
 func (x race) undoesRemoval(in state) bool {
 	return anyName(func(name string) bool {
 		return x.changed(name) && x.view.has(name) && !in.has(name) && x.own(name) != 0
@@ -137,13 +143,22 @@ func (r *request) asksForTurns() bool { return !r.remote && r.kind == action }
 // undoesAction reports whether a win would replace a protected change with a value that depends on an older one.
 func (x race) undoesAction() bool {
 	return x.revision < x.secret.acted && anyName(func(name string) bool {
-		return x.changed(name) && x.read(name) && x.stored[0].values[name] != x.own(name)
+		stored := x.stored[0].values[name]
+		return stored != x.view.values[name] && x.read(name) && (stored != x.own(name) || x.counts(name))
 	})
 }
 
 // losesChange reports whether the request has a change that no other has stored.
 func (x race) losesChange() bool {
-	return anyName(func(name string) bool { return x.modified(name) && x.latest().values[name] != x.own(name) })
+	return anyName(func(name string) bool {
+		return x.modified(name) && (x.latest().values[name] != x.own(name) || x.counts(name))
+	})
+}
+
+// counts reports whether two actions that have set an attribute to the same value may each have added one to it.
+func (x race) counts(name string) bool {
+	followsAction := x.asksForTurns() && x.revision < x.secret.acted
+	return followsAction && x.read(name) && x.view.has(name) && x.own(name) != 0
 }
 
 // mayDrop reports whether one of the two exceptions to case 3 applies.
@@ -208,7 +223,7 @@ func (m *model) validate(r *request, c change, k kind) (change, outcome) {
 	}
 	overwrites := anyName(func(name string) bool { return x.changed(name) && x.written(name) })
 	completesLogin := r.completesLogin()
-	wins := r.secret.live() && x.wins()
+	wins := r.secret.live() && (x.wins() || x.outranksPages(k))
 	predatesLock := r.revision < r.secret.locked
 	yields := wins && !predatesLock && !completesLogin && x.undoesAction()
 	losesToAction := k == action && x.undoesAction() && x.losesChange() // also in a GET's explicit save

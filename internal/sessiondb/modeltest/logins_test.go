@@ -2,6 +2,7 @@ package modeltest
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 )
 
@@ -69,9 +70,17 @@ func (m *model) login(r *request, user string, made change) status {
 	if !continues {
 		r.saved = s.revision
 	}
+	var other twin
+	if repeated && !keep && old.user == "" && old.repeat == 0 {
+		other = twinOf(s, old, c)
+	}
+	if repeated {
+		s.written = slices.Clone(old.later)
+	}
 	if old.live() || repeated {
 		m.link(old, s, c)
 	}
+	s.twin = other
 	if repeated && !takesOver {
 		old.bypassed = true
 	}
@@ -90,6 +99,49 @@ func (m *model) login(r *request, user string, made change) status {
 
 // isFirstLoginUnchanged reports whether no request has changed the session that a guest's login has made of s.
 func (s *secret) isFirstLoginUnchanged() bool { return s.repeat == s.next.revision }
+
+// twinOf returns the twin of s, which a late login has issued with the change c for the secret of a guest.
+func twinOf(s, guest *secret, c change) twin {
+	first := guest.next
+	differs := func(name string) bool { return s.values[name] != first.values[name] }
+	differsByLogin := func(name string) bool {
+		_, written := c.values[name]
+		return differs(name) && (written || first.values[name] != guest.values[name])
+	}
+	switch {
+	case anyValue(differsByLogin, s, first):
+		return twin{}
+	case anyValue(differs, s, first):
+		return twin{first, first.revision, s.revision}
+	case first.hasTwin():
+		return twin{first.twin.secret, first.twin.its, s.revision}
+	}
+	return twin{}
+}
+
+// anyValue reports whether any attribute of a or b matches.
+func anyValue(matches func(name string) bool, a, b *secret) bool {
+	names := slices.AppendSeq(slices.Collect(maps.Keys(a.values)), maps.Keys(b.values))
+	return slices.ContainsFunc(names, matches)
+}
+
+// takeFromTwin gives the session of r's cookie the guest's values, if that is still possible.
+func (m *model) takeFromTwin(r *request) {
+	s := r.secret
+	if !s.hasTwin() || r.knows.secret == s {
+		return
+	}
+	other := s.twin
+	s.twin = twin{}
+	if !other.live() || other.revision != other.its || other.holder != nil || s.holder != nil {
+		return
+	}
+	s.values, other.values = other.values, s.values
+	m.revise(s)
+	m.revise(other.secret)
+	other.twin = twin{s, s.revision, other.revision}
+	m.shutOut(other.secret, r)
+}
 
 // forward makes the cookie of first name the session of s, for all requests that have not yet read it.
 func (m *model) forward(first, s *secret) {
@@ -262,6 +314,11 @@ func (m *model) shutOutOthers(r *request) {
 	} else if !r.issued() { // otherwise the rotation and the bind are one login, with its grace period
 		m.noteWrite(s, change{clear: true})
 	}
+	m.shutOut(s, r)
+}
+
+// shutOut keeps all requests in flight, except r, from writing to s.
+func (m *model) shutOut(s *secret, r *request) {
 	for _, other := range m.inFlight {
 		if other != r && other.secret == s {
 			other.unbound = true

@@ -1,6 +1,7 @@
 package modeltest
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -79,6 +80,7 @@ func (m *model) load(r *request) {
 	if r.loaded {
 		return
 	}
+	m.takeFromTwin(r)
 	r.glance()
 	r.absent = !r.early && !r.overlapsLogin()
 	if r.mayRead() {
@@ -150,7 +152,7 @@ func (m *model) save(r *request, made change, k kind) status {
 	case late:
 		return m.lose(r, made, k, conflict)
 	}
-	before := s.state
+	before := *s
 	m.store(s, c)
 	differs := func(name string) bool { return s.values[name] != before.values[name] }
 	if s.holder == r && anyName(differs) {
@@ -158,6 +160,10 @@ func (m *model) save(r *request, made change, k kind) status {
 	}
 	if r.asksForTurns() && !r.completesLogin() && anyName(differs) {
 		s.acted = s.revision
+	}
+	yields := (k == page && !r.unchecked) || (r.asksForTurns() && !anyName(differs))
+	if yields && s.revision != before.revision && !m.holdsLock(r) && !r.completesLogin() {
+		s.viewed = cmp.Or(before.viewed, before.revision)
 	}
 
 	switch result {
@@ -206,11 +212,17 @@ func (m *model) store(s *secret, c change) {
 func (m *model) revise(s *secret) {
 	m.revisions++
 	s.revision = m.revisions
+	s.viewed = 0
 }
 
 // noteWrite protects a change under s from the requests that have an older secret.
 func (m *model) noteWrite(s *secret, c change) {
+	changesTwin := (&secret{later: s.written}).protectsMore(c) // even a write without effect does
+	s.written = append(s.written, c)
 	for _, older := range m.secrets {
+		if changesTwin && (older == s || older.twin.secret == s) {
+			older.twin = twin{}
+		}
 		if older.next == s {
 			if older.repeat != 0 && older.protectsMore(c) { // even a write without effect is then a change
 				older.repeat = -1

@@ -39,6 +39,33 @@ var (
 )
 
 func TestSessionsAgreeWithTheModel(t *testing.T) {
+	playSeeds(t, generate)
+}
+
+// Few random scenarios have a late login that repeats the first, so these begin with one.
+func TestTwinSessionsAgreeWithTheModel(t *testing.T) {
+	visit := func(request int, browser string, does step) []step {
+		does.request = request
+		return []step{
+			{op: begin, request: request, browser: browser, entry: plainAPI}, does,
+			{op: respond, request: request}, {op: deliver, request: request},
+		}
+	}
+	logIn := step{op: login, user: users[0]}
+	doubleClick := slices.Concat(
+		visit(101, browsers[0], step{op: save, change: change{values: map[string]int{"a": 1}}}),
+		[]step{{op: steal, browser: browsers[0]}}, visit(102, browsers[0], logIn), visit(103, attacker, logIn))
+	playSeeds(t, func(seed uint64) scenario {
+		s := generate(seed)
+		s.sticky = false // the node would keep a lease after its request, so that the session counts as locked
+		// During a wait, the middleware reads the sessions of slow requests, in no particular order.
+		s.steps = slices.Concat(doubleClick, slices.DeleteFunc(s.steps, func(s step) bool { return s.op == wait }))
+		return s
+	})
+}
+
+// playSeeds plays the scenario of each seed, and shrinks the first that fails.
+func playSeeds(t *testing.T, generate func(seed uint64) scenario) {
 	testkit.Exhaustive(t)
 	for seed := *firstSeed; seed < *firstSeed+*runs; seed++ {
 		s := generate(seed)

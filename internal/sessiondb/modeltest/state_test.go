@@ -65,6 +65,7 @@ type secret struct {
 	holder   *request  // has the lock
 	locked   int       // the revision of the last change under the lock
 	acted    int       // the revision of the last change by a request that asks for turns
+	viewed   int       // unless it is 0, a revision after which only pages have changed the session
 
 	ended    bool
 	revoked  bool
@@ -72,12 +73,23 @@ type secret struct {
 	replaced time.Time // when a login or rotation gave the browser a newer cookie
 	next     *secret   // the successor, until the link is cut
 	later    []change  // made by the login, or under a newer secret
+	written  []change  // made by the login that has issued this secret, or since
 	repeat   int       // after a guest's login through the middleware, the first revision of its session
 	forward  *secret   // the session that a repeated login has put in its place
+	twin     twin      // has the guest's values, after a late login through the API
 	bypassed bool      // a repeated login has left the guest's values in another session than next
 
 	logouts []*request // that have logged out of it; nil stands for anything else that is final
 }
+
+// twin is the session from which another may take a guest's values, unless either has changed since these revisions.
+type twin struct {
+	*secret
+	its, own int
+}
+
+// hasTwin reports whether s is unchanged since it got a twin.
+func (s *secret) hasTwin() bool { return s.live() && s.twin.secret != nil && s.twin.own == s.revision }
 
 // live reports whether s is the current secret of a session.
 func (s *secret) live() bool { return s != nil && !s.ended }

@@ -17,7 +17,7 @@ import (
 //
 // Some stock stores keep the ID at a login, and klatch replaces it unasked; see [Login.Automatic]. On those stores, the
 // second request of a double click passes its CSRF check, and keeps the guest's cart. A [proto.Repeat] in the alias
-// allows both.
+// allows both. twin.go keeps the cart for the other logins.
 
 // maxShown limits the attributes that a late request can see.
 const maxShown = 32

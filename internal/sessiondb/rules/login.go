@@ -188,6 +188,9 @@ func (r Rules) Transition(read Fetched, t *Transition) (Plan, error) {
 		return Plan{}, err
 	}
 	event := r.stampChange(t.Key, next, !t.InPlace)
+	if startsOver {
+		next.Twin = r.twinOf(old, t, next, v.edit)
+	}
 	r.noteLockedChange(&t.Proposal, next, inherited)
 	r.put(&p, r.newWrite(t.Key, base, next, event))
 	v.note(next.Changed, next.Changed)
@@ -387,7 +390,7 @@ func (r Rules) changeUser(next *proto.Session, t *Transition) {
 }
 
 // advanceUnbound keeps the requests that have read next from logging in; see checkOrigin.
-func (r Rules) advanceUnbound(next *proto.Session) {
+func (r Common) advanceUnbound(next *proto.Session) {
 	unbound := Moment(r.Clock.Next(next.Unbound), r.Shared)
 	if !InFuture(next.Unbound, r.Shared) {
 		unbound = max(unbound, next.Unbound+1) // see origin.predatesUserOf

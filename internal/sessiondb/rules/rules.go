@@ -192,6 +192,7 @@ func (r Common) stampChange(key proto.Key, record *proto.Session, isNew bool) pr
 	}
 	r.stamp(record)
 	record.Changed, record.PagesAfter = record.Version, 0
+	record.Twin = nil
 	record.Route = r.Self.Node
 	event.Version = record.Version
 	return event
