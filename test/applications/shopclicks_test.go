@@ -27,15 +27,11 @@ func testShopClicks(t *testing.T, s *site) {
 	t.Cleanup(stop)
 	check(t, chromedp.Do(chromium))
 
-	// Tomcat's and Django's logins ask for a new ID themselves. As on their own stores, a login with the old ID then
-	// starts with an empty session.
-	repeatKeepsCart := s.application.Name == "express"
-
 	for _, together := range []bool{false, true} {
 		t.Run(fmt.Sprint("DoubleClicks/together=", together), func(t *testing.T) {
 			v := s.shopVisit(chromium, t)
 			v.doubleClick("#login button", "/login", together)
-			v.wantLogin(repeatKeepsCart)
+			v.wantLogin()
 			v.doubleClick("#logout", "/logout", together)
 			v.wantShop("")
 		})
@@ -44,7 +40,7 @@ func testShopClicks(t *testing.T, s *site) {
 		t.Run("DoubleFetch/lost="+lost, func(t *testing.T) {
 			v := s.shopVisit(chromium, t)
 			v.doubleFetch(lost)
-			v.wantLogin(repeatKeepsCart || lost != "first")
+			v.wantLogin()
 		})
 	}
 	t.Run("LostResponse", func(t *testing.T) {
@@ -59,7 +55,7 @@ func testShopClicks(t *testing.T, s *site) {
 		v.wantShop("")
 		v.typeName()
 		v.run(`document.querySelector("#login button").click()`)
-		v.wantLogin(repeatKeepsCart)
+		v.wantLogin()
 	})
 	t.Run("PageBesideLogin", func(t *testing.T) {
 		v := s.shopVisit(chromium, t)
@@ -248,9 +244,9 @@ func (v *shopVisit) wantShop(user string) shopPage {
 	return p
 }
 
-func (v *shopVisit) wantLogin(withCart bool) {
+func (v *shopVisit) wantLogin() {
 	v.t.Helper()
-	if p := v.wantShop(v.user); withCart && p.Cart != "1" {
+	if p := v.wantShop(v.user); p.Cart != "1" {
 		v.t.Errorf("got %q items in the cart, want 1", p.Cart)
 	}
 }

@@ -117,7 +117,9 @@ class Site(contextlib.ExitStack):
                 result = "UpdateError"
             except Exception as error:
                 result = type(error).__name__
-            state = (self._number(session.session_key), session.accessed, session.modified)
+            # Reading session_key completes a deferred cycle_key(), so only half of the handlers do.
+            key = self._number(session.session_key) if len(handler) % 2 else None
+            state = (key, session.accessed, session.modified)
             lines.append(f"{operation[0]}: {result!a} {state}\n")
         return "".join(lines)
 

@@ -4,6 +4,7 @@ from unittest import TestCase as PlainTestCase
 
 import flask_login
 import flask_wtf.csrf
+from django.conf import settings
 from django.contrib import auth
 from django.middleware import csrf
 from django.test import Client, TestCase, override_settings
@@ -165,8 +166,26 @@ class DjangoTests(TestCase):
         self.assertEqual(self.on_both_engines(lambda: scenario(django.login(1))), [[200, 403]] * 2)
         self.assertEqual(self.on_both_engines(lambda: scenario(django.put(_auth_user_id="1"))), [[200, 200]] * 2)
 
+    def test_double_click_leaves_the_cart_with_the_cookie_that_stays(self):
+        for stays in (0, 1):
+            for path in ("/", "/locked"):
+                first = django.Browser(cart=1)
+                clicks = [first, first.copy()]
+                for click in clicks:
+                    click.submit(django.login(1), path=path)
+                clicks[stays].visit(lambda r: r.session.update({"paid": r.session.pop("cart", 0)}), path=path)
+                self.assertEqual([clicks[stays].read(), clicks[1 - stays].read()], [{"paid": 1}, {}])
+                self.assertEqual([click.state()["user"] for click in clicks], ["1", "1"])
+
+    def test_double_click_on_a_hand_made_login_keeps_the_cart(self):
+        with self.settings(KLATCH=settings.KLATCH | {"USER": lambda session: session.get("user")}):
+            browser = django.Browser(cart=1)
+            for click in (browser.copy(), browser):
+                click.submit(django.call("cycle_key"), django.put(user="ann"))
+            self.assertEqual(browser.read(), {"cart": 1, "user": "ann"})
+
     def test_old_cookie_can_log_in_and_out(self):
-        for step, want in ((django.login(1), "1"), (auth.logout, None)):
+        for step, want in ((django.login(2), "2"), (auth.logout, None)):
             old = django.Browser(voucher=1)
             old.copy().visit(django.login(1))
             self.assertIn("sessionid", old.submit(django.load, step).cookies)

@@ -14,6 +14,7 @@ from asgiref.sync import sync_to_async
 from django.conf import settings
 from django.contrib.auth.signals import user_logged_out
 from django.contrib.sessions import middleware
+from django.contrib.sessions.exceptions import SessionInterrupted
 from django.dispatch import receiver
 from django.http import HttpRequest, HttpResponse, HttpResponseBase
 from django.urls import get_resolver, get_urlconf
@@ -126,6 +127,7 @@ class SessionMiddleware(middleware.SessionMiddleware):
                 session.lock = functools.partial(UnlockedBlock, session, locks_of(request))
             return
         session.in_request = True
+        session.defers_rotation = True
         session.origin = origin_of(request)
         session.remote.locks = locks_of(request)
         if action := session.remote.locks.action:
@@ -134,6 +136,7 @@ class SessionMiddleware(middleware.SessionMiddleware):
         # If the application replaces request.session and then logs in, the login must still send that proof, so that it
         # cannot undo another request's logout. See SessionStore._choose_proof.
         request._klatch_remote = session.remote
+        request._klatch_session = session
         if version := _VERSION.fullmatch(request.COOKIES.get(_version_cookie(), "")):
             session.remote.version = version[0]
         if session.session_key and is_on_locked_path(request):
@@ -178,7 +181,10 @@ class SessionMiddleware(middleware.SessionMiddleware):
     def _save(self, request: HttpRequest, response: HttpResponseBase, session: SessionStore) -> HttpResponseBase:
         session.status = response.status_code
         try:
-            response = super().process_response(request, response)
+            try:
+                response = super().process_response(request, response)
+            finally:
+                _finish_rotation(request)
         except KlatchError as error:
             response = _error_page(request, error)
             if session.remote.issued and (error.is_conflict or (session.user_name and not session.remote.user)):
@@ -219,6 +225,14 @@ def _on_logout(request: HttpRequest | None = None, **kwargs: Any) -> None:
     session = getattr(request, "session", None)
     if isinstance(session, SessionStore):
         session.remote.replaced = False
+
+
+def _finish_rotation(request: HttpRequest) -> None:
+    """Complete a cycle_key() that no save has followed, as after status 500, so that the old key ends."""
+    if (session := getattr(request, "_klatch_session", None)) is not None:
+        session.defers_rotation = False
+        with contextlib.suppress(SessionInterrupted):  # it has ended already
+            session.finish_rotation()
 
 
 @functools.cache
@@ -295,7 +309,7 @@ def _delete_cookie(response: HttpResponseBase, name: str) -> None:
 def _set_session_cookie(response: HttpResponseBase, session: SessionStore) -> None:
     response.set_cookie(
         settings.SESSION_COOKIE_NAME,
-        session.session_key,
+        session.remote.key,
         max_age=None if session.get_expire_at_browser_close() else session.get_expiry_age(),
         domain=settings.SESSION_COOKIE_DOMAIN,
         path=settings.SESSION_COOKIE_PATH,

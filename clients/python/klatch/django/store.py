@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import copy
 import logging
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
 from importlib import import_module
@@ -41,7 +41,8 @@ def check_django() -> None:
     """Raise ImproperlyConfigured if SessionBase lacks a private member that SessionStore uses or overrides."""
     session = SessionBase()
     session.clear()  # creates the cache
-    for name in ("_session_cache", "_session_key", "_session", "_get_session", "_get_new_session_key"):
+    keys = ("_session_key", "_get_new_session_key", "_validate_session_key")
+    for name in ("_session_cache", "_session", "_get_session", *keys):
         if name not in dir(session):
             raise ImproperlyConfigured(
                 f"klatch does not support Django {django.get_version()}, which has no SessionBase.{name}. "
@@ -69,8 +70,10 @@ class SessionStore(BaseSession, SessionBase):
     As in Django's own engines, the asynchronous methods do their I/O in a thread.
     """
 
-    _session_key: str | None
     _bookkeeping = frozenset([EXPIRY_KEY])
+    _stored_key: str | None = None
+    _next_key: str | None = None  # the key that cycle_key() has drawn, until the session has moved to it
+    _at_cycle_key: SessionStore  # a copy of this object from that call
 
     def __init__(self, session_key: str | None = None) -> None:
         SessionBase.__init__(self, session_key)
@@ -82,11 +85,32 @@ class SessionStore(BaseSession, SessionBase):
         # Set by the middleware when it returns a streaming response. If a save during the stream gets a conflict, it is
         # too late to change the status, so save() does not raise.
         self.streaming = False
+        # True while the middleware has yet to end the request, so that cycle_key() can leave its work to the last save.
+        self.defers_rotation = False
         self._loads = Turns()
         self._site_checked = False
         self._corrupt_state: Fields | None = None
         if current_request.get() is None:
             require_middleware()
+
+    @property
+    def session_key(self) -> str | None:
+        """The key of the session. Whoever gets it may use it at once, so this completes a deferred cycle_key().
+
+        On an event loop, which must not wait for a node, it returns the key that the next save will store.
+        """
+        if self._next_key and not _is_on_event_loop():
+            self.finish_rotation()
+        return self._next_key or self._stored_key
+
+    @property
+    def _session_key(self) -> str | None:
+        return self.session_key
+
+    @_session_key.setter
+    def _session_key(self, key: str | None) -> None:
+        self.finish_rotation()
+        self._stored_key = key if self._validate_session_key(key) else None
 
     @property
     def user_name(self) -> str:
@@ -125,17 +149,19 @@ class SessionStore(BaseSession, SessionBase):
 
     def is_empty(self) -> bool:
         """Report whether there is nothing to save. set_expiry() alone starts no session."""
-        return not self.session_key and not (self._is_loaded and self._has_content)
+        return not (self._next_key or self._stored_key) and not (self._is_loaded and self._has_content)
 
     def exists(self, session_key: str | None) -> bool:
         if not session_key:
             return False
+        _complete_cycle_key(session_key)
         other = SiteSession(session_key)
         _share_first_proof(other)
         other.read()
         return not other.replaced and self._decode(other.state, Accesses()) is not None
 
     def create(self) -> None:
+        self.finish_rotation()
         self._create(self._get_new_session_key(), first_visit=not self._is_standalone, ending=self._ending)
         self.modified = True
 
@@ -171,11 +197,42 @@ class SessionStore(BaseSession, SessionBase):
             SiteSession(key, self.remote.locks).delete()
 
     def cycle_key(self) -> None:
-        """Replace the key atomically. Raise SessionInterrupted if another request has logged out."""
-        self._rotate({})
+        """Replace the key atomically. Raise SessionInterrupted if another request has logged out.
+
+        login() calls this for a guest, and assigns the user afterwards. So a guest's key is replaced only with the next
+        save, or when session_key is read. The login is then one transaction, which the nodes can recognize if a double
+        click repeats it.
+        """
+        self._ensure_loaded()
+        is_guest = not self.user_name and not self.remote.user
+        if not is_guest or not self.defers_rotation or self.remote.locks.are_inherited:
+            self._rotate({})
+            return
+        now = copy.copy(self)
+        now._accesses = copy.deepcopy(self._accesses)
+        data = self._codec.decode(self._codec.encode(unobserved(self._session)))
+        now._session_cache = ObservedDict(data, now._accesses) if self._is_observed else data
+        self._at_cycle_key = now
+        self._next_key = self._get_new_session_key()
+        self.modified = True
 
     async def acycle_key(self) -> None:
         await sync_to_async(self.cycle_key)()
+
+    def finish_rotation(self) -> None:
+        """Complete a deferred cycle_key(). As on any engine, it saves none of the changes that came after that call."""
+        if not self._next_key or self.error:
+            return
+        self._choose_proof()
+        earlier = self._at_cycle_key
+        with self._rotating() as key:
+            try:
+                earlier._rotate({}, key)
+            finally:
+                self.error = earlier.error
+                self._snapshot = earlier._snapshot
+                self._stored_key = earlier._stored_key
+                self._known_key = earlier._known_key
 
     @classmethod
     def clear_expired(cls) -> None:
@@ -194,7 +251,7 @@ class SessionStore(BaseSession, SessionBase):
         return self._get_new_session_key()
 
     def _set_key(self, key: str | None) -> None:
-        self._session_key = key
+        self._stored_key = key
 
     def _get_data(self) -> dict[str, Any]:
         return self._get_session()
@@ -248,6 +305,8 @@ class SessionStore(BaseSession, SessionBase):
         return not self.in_request and current_request.get() is None
 
     def _has_written_user(self) -> bool:
+        if self.remote.is_late:  # it has loaded no user, so any that KLATCH["USER"] finds is its own
+            return bool(self.user_name)
         data = self._session
         return USER_KEY in (data.accesses.written if isinstance(data, ObservedDict) else data)
 
@@ -281,8 +340,9 @@ class SessionStore(BaseSession, SessionBase):
 
     def _prepare_read(self) -> None:
         self._check_site()
-        if self.remote.key != self.session_key:  # the application has assigned _session_key
-            self.remote = SiteSession(self.session_key, self.remote.locks, self.remote.site)
+        _complete_cycle_key(self.session_key)
+        if self.remote.key != self._stored_key:  # the application has assigned _session_key
+            self.remote = SiteSession(self._stored_key, self.remote.locks, self.remote.site)
         _share_first_proof(self.remote)
         super()._prepare_read()
 
@@ -306,6 +366,9 @@ class SessionStore(BaseSession, SessionBase):
         return data
 
     def _save(self, status: int | None, ending: object) -> None:
+        if self._next_key:
+            self._rotate({})
+            return
         self._ensure_loaded()
         if not self.session_key:
             self.create()
@@ -313,7 +376,7 @@ class SessionStore(BaseSession, SessionBase):
                 raise self._interrupted("The session's key has been replaced.")
         elif self.remote.revoked and self._has_written_user():
             # The view has called logout_everywhere, which has ended this session too, and has then logged in again.
-            self.cycle_key()
+            self._rotate({})
         elif self._is_login_with_old_key():
             self._rotate_for_login()
         else:
@@ -365,10 +428,22 @@ class SessionStore(BaseSession, SessionBase):
             own._accesses = Accesses()
             own.remote.version = self.remote.version
 
-    def _rotate(self, options: Fields) -> None:
-        self._ensure_loaded()
-        self._choose_proof()
-        super()._rotate(options)
+    def _rotate(self, options: Fields, key: str | None = None) -> None:
+        with self._rotating() as deferred:
+            self._ensure_loaded()
+            self._choose_proof()
+            super()._rotate(options, key or deferred)
+
+    @contextlib.contextmanager
+    def _rotating(self) -> Iterator[str | None]:
+        """Yield the key of a deferred cycle_key(), if any. If the rotation fails, no save may use the old key."""
+        key, self._next_key = self._next_key, None
+        try:
+            yield key
+        except BaseException:
+            if key != self.remote.key:
+                self._next_key = key
+            raise
 
     def _store_of_request(self, key: str) -> SessionStore | None:
         """Return request.session if that is another SessionStore for the same session key, and otherwise None."""
@@ -448,6 +523,21 @@ def uses_klatch() -> bool:
 def idle_until(date: datetime) -> int:
     """Return the idle timeout, in seconds, with which a session that is saved now lasts until date."""
     return valid_idle(_seconds_until(date))
+
+
+def _complete_cycle_key(key: str | None) -> None:
+    """If the request has deferred a cycle_key() from or to key, complete it, because key is about to be looked up."""
+    own = getattr(current_request.get(), "session", None)
+    if isinstance(own, SessionStore) and key in (own._next_key, own._stored_key):
+        own.finish_rotation()
+
+
+def _is_on_event_loop() -> bool:
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        return False
+    return True
 
 
 def _share_first_proof(other: SiteSession) -> None:

@@ -245,7 +245,7 @@ class RemoteSession:
             self._issue("POST /v1/sessions", key, change, with_key=False)
             return self.state
         if "user" not in change:
-            # No user is named, but this may still be a login: Django's login() rotates first, and assigns the user
+            # No user is named, but this may still be a login: a view may rotate first, and assign the user
             # afterwards. Tell the node so, because it refuses a plain rotation if the key has just been replaced, as
             # when a login form is submitted twice.
             change = change | {"login": True}
