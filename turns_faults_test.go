@@ -12,6 +12,7 @@ import (
 
 	"klatch/internal/sessiondb"
 	"klatch/internal/sessiondb/actions"
+	"klatch/internal/sessiondb/turns"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/netsim"
 )
@@ -45,9 +46,9 @@ func (b *shopper) owner() int {
 	if err != nil {
 		b.t.Fatal(err)
 	}
-	action := db.Action(actions.Request{ID: "probe", Method: http.MethodPost, Path: "/probe"}, token.Secret, "")
+	action := turns.New(db, actions.Request{ID: "probe", Method: http.MethodPost, Path: "/probe"}, token.Secret, "")
 	defer action.Return("")
-	action.Take(b.t.Context(), s, db.Sticky())
+	action.Take(b.t.Context(), s, db.Settings.Sticky)
 	return slices.IndexFunc(b.nodes, func(n *Node) bool { return n.Name() == action.Ticket() })
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"klatch/internal/sessiondb"
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/sessiondb/users"
 	"klatch/internal/sessionhttp"
 	"klatch/proto"
 )
@@ -181,7 +182,7 @@ func (cur *Current) LogoutEverywhere(ctx context.Context) error {
 		}
 		// Do not wait for nodes that have not confirmed the logout. Such a node stops serving sessions from its cache
 		// within three seconds.
-		if _, err := c.db.Users().LogoutUserFor(ctx, user, c.proof()); err != nil {
+		if _, err := users.Of(c.db.Scope).LogoutUserFor(ctx, user, c.proof()); err != nil {
 			return err
 		}
 	}
@@ -237,7 +238,7 @@ func (c *requestState) saveNow(ctx context.Context, release bool) error {
 		c.unlock()
 	}
 	if !c.responded {
-		c.db.Track(c, &c.keeper.tracking) // start calling Tick, in case the save has created the session
+		c.db.InFlight.Track(c, &c.keeper.tracking) // start calling Tick, in case the save has created the session
 	}
 	return err
 }

@@ -119,7 +119,7 @@ func (c *requestState) limitHold(now time.Time) {
 	case now.Sub(c.lock.since) >= maxHold:
 		c.lock.lost = fmt.Errorf("%w: the request has held it for %s", ErrLockLost, maxHold)
 		lease := c.lock.lease
-		c.db.Background(sessiondb.SaveTimeout, func(ctx context.Context) {
+		c.db.InFlight.Background(sessiondb.SaveTimeout, func(ctx context.Context) {
 			_ = lease.Release(ctx) // on failure the lease expires
 		})
 	}

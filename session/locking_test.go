@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/locks"
 	"klatch/internal/sessiondb/rules"
 	"klatch/internal/sessionhttp"
 	"klatch/internal/testkit/fake"
@@ -233,7 +234,7 @@ func TestMiddlewareReleasesLeaseOnPanic(t *testing.T) {
 			t.Error("got a response, want an aborted connection")
 		}
 		// The wait is shorter than the TTL, so Acquire succeeds only if the panic released the lease.
-		l, err := n.all[1].Locker().Acquire(t.Context(), id, sessiondb.LeaseOptions{Wait: ownLease / 2})
+		l, err := n.all[1].Acquire(t.Context(), id, locks.Options{Wait: ownLease / 2})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -319,7 +320,7 @@ func TestLockLosesNoUpdates(t *testing.T) {
 // isUnlocked reports whether the second node can lock a session.
 func (n *nodes) isUnlocked(id string) bool {
 	// The previous call may have timed out before the lease reached its node, which then needs a moment to release it.
-	l, err := n.all[1].Locker().Acquire(n.t.Context(), id, sessiondb.LeaseOptions{Wait: 100 * time.Millisecond})
+	l, err := n.all[1].Acquire(n.t.Context(), id, locks.Options{Wait: 100 * time.Millisecond})
 	if err == nil {
 		n.release(l)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"klatch/internal/sessiondb"
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/sessiondb/users"
 )
 
 func fillCart(s *Current) error { return s.Set("cart", 1) }
@@ -33,7 +34,7 @@ func TestLoginRestartsAbsoluteTimeout(t *testing.T) {
 
 func TestPasswordChangeKeepsOnlyItsOwnSession(t *testing.T) {
 	revokeAndLogin := func(s *Current) error {
-		_, err := stateOf(s).db.Users().LogoutUserFor(stateOf(s).context(), "ann", stateOf(s).proof())
+		_, err := users.Of(stateOf(s).db.Scope).LogoutUserFor(stateOf(s).context(), "ann", stateOf(s).proof())
 		time.Sleep(time.Millisecond)
 		return errors.Join(err, loginAnn(s))
 	}

@@ -5,6 +5,10 @@ import (
 	"time"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/browse"
+	"klatch/internal/sessiondb/locks"
+	"klatch/internal/sessiondb/table"
+	"klatch/internal/sessiondb/users"
 	"klatch/internal/sessionhttp"
 	"klatch/proto"
 )
@@ -113,7 +117,7 @@ func (m *Manager) UpdateLocked(
 	if err != nil {
 		return nil, err
 	}
-	lease, err := db.Locker().Acquire(ctx, id, sessiondb.LeaseOptions{After: opts.After, Passive: opts.Passive})
+	lease, err := db.Acquire(ctx, id, locks.Options{After: opts.After, Passive: opts.Passive})
 	if err != nil {
 		return nil, err
 	}
@@ -128,7 +132,7 @@ func (m *Manager) UpdateLocked(
 		case <-locked.Done():
 		}
 	}()
-	s := lease.Session()
+	s := lease.Session
 	if err := change(locked, &Session{s}); err != nil {
 		return nil, err
 	}
@@ -162,7 +166,7 @@ func (m *Manager) List(ctx context.Context, visit func(*Session) error) error {
 	if err != nil {
 		return err
 	}
-	return db.List(ctx, func(s *sessiondb.Session) error { return visit(&Session{s}) })
+	return browse.Of(db.Scope).List(ctx, func(e *table.Entry) error { return visit(&Session{sessiondb.View(e)}) })
 }
 
 // Device describes one session of a user, as shown on a "Your devices" page.
@@ -180,7 +184,7 @@ func (m *Manager) Devices(ctx context.Context, user string) ([]Device, error) {
 	if err != nil {
 		return nil, err
 	}
-	listed, err := db.Users().Devices(ctx, user)
+	listed, err := users.Of(db.Scope).Devices(ctx, user)
 	devices := make([]Device, len(listed))
 	for i, device := range listed {
 		devices[i] = Device{
@@ -211,7 +215,7 @@ func (m *Manager) LogoutUserIn(ctx context.Context, user string, applications ..
 	if caller := findCurrent(ctx); caller != nil {
 		proof = stateOf(caller).proof()
 	}
-	unconfirmed, err := db.Users().LogoutUserIn(ctx, user, proof, applications)
+	unconfirmed, err := users.Of(db.Scope).LogoutUserIn(ctx, user, proof, applications)
 	if err != nil || len(unconfirmed) == 0 {
 		return err
 	}

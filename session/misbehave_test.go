@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/locks"
 	"klatch/internal/sessiondb/rules"
 	"klatch/internal/sessionhttp"
 )
@@ -72,13 +73,13 @@ var misuses = map[string]func(m *manager, w http.ResponseWriter, r *http.Request
 		_, _ = m.DeleteWith(context.Background(), s.ID(), rules.DeleteOptions{Proof: s.Proof()})
 	},
 	"releases a lease again and again": func(m *manager, _ http.ResponseWriter, _ *http.Request, s *view) {
-		lease, err := m.Locker().Acquire(context.Background(), s.ID(), sessiondb.LeaseOptions{Wait: -1})
+		lease, err := m.Acquire(context.Background(), s.ID(), locks.Options{Wait: -1})
 		if err != nil {
 			return
 		}
-		go lease.Session().Set("x", sessiondb.Bytes(nil))
+		go lease.Session.Set("x", sessiondb.Bytes(nil))
 		go func() { _ = lease.Release(context.Background()) }()
-		_ = m.Commit(context.Background(), lease.Session(), sessiondb.Request{Release: true})
+		_ = m.Commit(context.Background(), lease.Session, sessiondb.Request{Release: true})
 		_ = lease.Release(context.Background())
 	},
 	"writes its response": func(_ *manager, w http.ResponseWriter, _ *http.Request, _ *view) {

@@ -15,6 +15,8 @@ import (
 
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/locks"
+	"klatch/internal/sessiondb/users"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
@@ -175,17 +177,17 @@ func (n *nodes) expectContent(s *sessiondb.Session, want map[string]string) {
 	}
 }
 
-func (n *nodes) acquire(node int, id string) *sessiondb.Lease {
+func (n *nodes) acquire(node int, id string) *locks.Lease {
 	n.t.Helper()
-	l, err := n.all[node].Locker().Acquire(n.t.Context(), id, sessiondb.LeaseOptions{})
+	l, err := n.all[node].Acquire(n.t.Context(), id, locks.Options{})
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	n.authenticate(l.Session())
+	n.authenticate(l.Session)
 	return l
 }
 
-func (n *nodes) release(l *sessiondb.Lease) {
+func (n *nodes) release(l *locks.Lease) {
 	n.t.Helper()
 	if err := l.Release(n.t.Context()); err != nil {
 		n.t.Error(err)
@@ -214,7 +216,7 @@ func (n *nodes) login(node int, name, label string) *sessiondb.Session {
 // devices returns the IDs of a user's sessions, as listed by a node.
 func (n *nodes) devices(node int, name string) (ids []string) {
 	n.t.Helper()
-	devices, err := n.all[node].Users().Devices(n.t.Context(), name)
+	devices, err := users.Of(n.all[node].Scope).Devices(n.t.Context(), name)
 	if err != nil {
 		n.t.Fatal(err)
 	}

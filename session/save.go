@@ -74,7 +74,7 @@ func (c *requestState) finish() (missed bool) {
 	c.unlock()
 	c.turns.End()
 	if c.session != nil && c.session == c.visited { // resets the idle timeout, unless the save has done so
-		c.db.Touch(c.session, c.keeper.lastUse)
+		c.db.InFlight.Touch(c.session.Stored(), c.keeper.lastUse)
 	}
 	return c.session != nil && c.session.Seal(c)
 }

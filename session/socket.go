@@ -29,9 +29,9 @@ func (c *requestState) afterLogout(end func()) context.CancelFunc {
 		return nil
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	c.db.GoWatch(stop, func() {
+	c.db.InFlight.GoWatch(stop, func() {
 		for ctx.Err() == nil { // an outage ends a watch, but closes no connection
-			err := c.db.Watch(ctx, s.ID(), s, true)
+			err := c.db.InFlight.Watch(ctx, c.db.Key(s.ID()), s.Record(), true)
 			if errors.Is(err, ErrGone) {
 				if !c.watched.Load() {
 					end()

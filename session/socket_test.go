@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/sessiondb/users"
 	"klatch/internal/sessionhttp"
 )
 
@@ -36,7 +37,7 @@ func TestSocketEndsWithItsLogin(t *testing.T) {
 	}{
 		"logout": {readUser, logout, false},
 		"revocation": {readUser, func(t *testing.T, n *nodes, _ string) {
-			if _, err := n.all[1].Users().LogoutUser(t.Context(), "ann"); err != nil {
+			if _, err := users.Of(n.all[1].Scope).LogoutUser(t.Context(), "ann"); err != nil {
 				t.Fatal(err)
 			}
 		}, false},

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/inflight"
+	"klatch/internal/sessiondb/locks"
 	"klatch/internal/sessionhttp"
 	"klatch/proto"
 )
@@ -98,9 +100,9 @@ type pendingSave struct {
 
 // requestLock is a request's hold on its session's lock.
 type requestLock struct {
-	lease *sessiondb.Lease // the lock itself; nil unless the request has taken it
-	since time.Time        // when Tick first saw that the lock was held
-	lost  error            // set if the lock was held too long or could not be retaken; fails the next save
+	lease *locks.Lease // the lock itself; nil unless the request has taken it
+	since time.Time    // when Tick first saw that the lock was held
+	lost  error        // set if the lock was held too long or could not be retaken; fails the next save
 
 	blocks int // calls of WithLock in progress
 
@@ -113,7 +115,7 @@ type requestLock struct {
 
 // keeper holds the fields that Tick needs to keep the session of a slow request from expiring.
 type keeper struct {
-	tracking sessiondb.Tracking
+	tracking inflight.Tracking
 	lastUse  time.Time // when the request arrived, or last kept its session alive
 	ticked   bool      // Tick has run before, so the request has lasted for at least one tick interval
 }

@@ -13,6 +13,9 @@ import (
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/sessiondb/table"
+	"klatch/internal/storage/monitor"
+	"klatch/proto"
 	"klatch/store"
 )
 
@@ -49,7 +52,7 @@ func (c *requestState) loadForLogout(ctx context.Context) error {
 		c.loadErr = nil
 	}
 	c.mu.Unlock()
-	return c.Load(sessiondb.ForLogout(ctx))
+	return c.Load(monitor.ForLogout(ctx))
 }
 
 // arrive is called before the handler runs. On a locked path, it locks and loads the session, because the handler must
@@ -65,7 +68,7 @@ func (c *requestState) arrive() error {
 		return nil
 	}
 	c.keeper.lastUse = c.db.Now()
-	c.began = c.db.Begin(c.keeper.lastUse)
+	c.began = c.db.Sessions.Begin(c.keeper.lastUse)
 	if c.exclusive(c.request, c.readOnly) {
 		s, outdated, err := c.load(c.request.Context(), &c.storage, true)
 		if err != nil {
@@ -75,14 +78,14 @@ func (c *requestState) arrive() error {
 		c.stage = ready
 	}
 	c.keepAlive(c.keeper.lastUse)
-	c.db.Track(c, &c.keeper.tracking)
+	c.db.InFlight.Track(c, &c.keeper.tracking)
 	return nil
 }
 
 // exclusive reports whether r locks its session before its handler runs, as on a locked path.
 func (c *requestState) exclusive(r *http.Request, readOnly bool) bool {
 	if readOnly || c.tenant.Policy.Exclusive == nil {
-		return !readOnly && c.db.Locking() == rules.Exclusive
+		return !readOnly && c.db.Settings.Locking == rules.Exclusive
 	}
 	return c.tenant.Policy.Exclusive(r)
 }
@@ -105,7 +108,7 @@ func (c *requestState) access(ctx context.Context) {
 	switch {
 	case c.visited == nil:
 	case c.responded:
-		c.db.Touch(c.visited, c.db.Now())
+		c.db.InFlight.Touch(c.visited.Stored(), c.db.Now())
 		c.visited.Seal(c)
 	default:
 		c.keepAlive(c.keeper.lastUse)
@@ -144,7 +147,7 @@ func (c *requestState) loadOnFirstUse(ctx context.Context) error {
 // that session from expiring. The handler never sees the values that pin has loaded, because they may be outdated by
 // its first use of the session, which loads them again. The caller must hold c.mu.
 func (c *requestState) pin() {
-	started := c.db.Background(sessiondb.SaveTimeout, func(ctx context.Context) {
+	started := c.db.InFlight.Background(sessiondb.SaveTimeout, func(ctx context.Context) {
 		// An error is ignored here. If the cause persists, the handler's own load reports it.
 		s, _, _ := c.load(ctx, new(sessiondb.Session), false)
 		c.mu.Lock()
@@ -182,7 +185,7 @@ func (cur *Current) Tenant() string {
 		c.use()
 		return ""
 	}
-	return c.db.TenantName()
+	return proto.TenantName(c.db.Tenant)
 }
 
 // context returns the request's context.
@@ -260,7 +263,7 @@ func (c *requestState) visit(
 	if exclusive {
 		readEarly(c.request)
 		c.takeTurnBeforeLock(ctx, token)
-		s, err := c.db.Locker().AcquireCookie(ctx, token, c.began)
+		s, err := c.db.AcquireCookie(ctx, token, c.began)
 		if !errors.Is(err, ErrGone) {
 			return s, err
 		}
@@ -293,11 +296,11 @@ func (c *requestState) takeTurnBeforeLock(ctx context.Context, token sessiondb.T
 func (c *requestState) keepAlive(now time.Time) {
 	if s := cmp.Or(c.session, c.visited); s != nil && s.Saved() {
 		c.keeper.lastUse = now
-		c.db.KeepAlive(s, now)
+		c.db.InFlight.KeepAlive(s.Stored(), now)
 	}
 }
 
-// Tick is called every sessiondb.TickEvery until the response starts. It keeps the request's session from expiring, so
+// Tick is called every table.TickEvery until the response starts. It keeps the request's session from expiring, so
 // that a slow request can outlast the idle timeout, and releases a lock that has been held for too long.
 func (c *requestState) Tick() {
 	if !c.mu.TryLock() { // the request is saving or waiting for a lock
@@ -305,13 +308,13 @@ func (c *requestState) Tick() {
 	}
 	defer c.mu.Unlock()
 	now := c.db.Now()
-	if c.stage == unloaded && now.Sub(c.keeper.lastUse) >= sessiondb.TickEvery {
+	if c.stage == unloaded && now.Sub(c.keeper.lastUse) >= table.TickEvery {
 		c.pin()
 	}
 	c.keepAlive(now)
 	c.limitHold(now)
 	if s := cmp.Or(c.session, c.visited); c.keeper.ticked && s != nil && s.Saved() {
-		c.db.KeepLatestAlive(s, now)
+		c.db.InFlight.KeepLatestAlive(&c.keeper.tracking, s.Stored(), now)
 	}
 	c.keeper.ticked = true
 }

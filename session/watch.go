@@ -5,6 +5,7 @@ import (
 
 	"klatch/internal/clock"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/table"
 )
 
 // Watch returns a copy of ctx for a long-lived connection, such as a WebSocket or an event stream. While that context
@@ -45,12 +46,12 @@ func (cur *Current) Watch(ctx context.Context) (context.Context, context.CancelF
 	if s != nil && s.Saved() {
 		id = s.ID()
 	}
-	c.db.GoWatch(func() { cancel(ErrClosed) }, func() {
+	c.db.InFlight.GoWatch(func() { cancel(ErrClosed) }, func() {
 		if id == "" {
 			s, id = c.awaitSession(ctx)
 		}
 		if id != "" {
-			cancel(c.db.Watch(ctx, id, s, false))
+			cancel(c.db.InFlight.Watch(ctx, c.db.Key(id), s.Record(), false))
 		}
 		<-ctx.Done()
 	})
@@ -67,7 +68,7 @@ func (c *requestState) awaitSession(ctx context.Context) (s *sessiondb.Session, 
 		if s != nil && s.Saved() {
 			return s, s.ID()
 		}
-		if responded || clock.Sleep(ctx, sessiondb.TickEvery) != nil {
+		if responded || clock.Sleep(ctx, table.TickEvery) != nil {
 			return nil, ""
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/users"
 	"klatch/internal/testkit/fake"
 	"klatch/store"
 )
@@ -46,7 +47,7 @@ func TestWatchEndsWithSession(t *testing.T) {
 		"shortened":  {func(s *Current) error { return s.SetTimeouts(0, time.Second) }, ErrGone},
 		"change":     {func(s *Current) error { return s.Set("x", 1) }, nil},
 		"revocation": {func(s *Current) error {
-			_, err := stateOf(s).db.Users().LogoutUser(ctx, "ann")
+			_, err := users.Of(stateOf(s).db.Scope).LogoutUser(ctx, "ann")
 			return err
 		}, ErrGone},
 	} {
@@ -116,7 +117,7 @@ func TestWatchWithoutSession(t *testing.T) {
 		watch, cancel := n.watch("")
 		defer cancel()
 		expectEnd(watch, t, time.Hour, nil)
-		n.all[0].StopWatches()
+		n.all[0].Sessions.Stop()
 		expectEnd(watch, t, 0, ErrClosed)
 		watch, cancel = n.watch("")
 		defer cancel()

@@ -8,6 +8,7 @@ import (
 	"klatch/internal/node"
 	"klatch/internal/record/pager"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/browse"
 )
 
 // Session describes a session in a listing.
@@ -26,10 +27,10 @@ type Session struct {
 
 // ListSessions returns a page of a tenant's live sessions.
 func ListSessions(
-	ctx context.Context, m *sessiondb.Manager, f sessiondb.Filter, p pager.Paging,
+	ctx context.Context, m *sessiondb.Manager, f browse.Filter, p pager.Paging,
 ) (pager.Page[Session], error) {
-	page, err := m.Browse(ctx, f, p)
-	return convert(page, func(s sessiondb.Summary) Session {
+	page, err := browse.Of(m.Scope).Page(ctx, f, p)
+	return convert(page, func(s browse.Summary) Session {
 		return Session{
 			ID: s.ID, User: s.User, Label: s.Label, Route: s.Route, Bytes: s.Bytes, Application: s.Application,
 			Created: s.Created.UTC(), LastAccess: s.LastAccess.UTC(), Expires: s.Expires.UTC(),
@@ -47,8 +48,8 @@ type User struct {
 
 // ListUsers returns a page of a tenant's logged-in users whose names start with prefix.
 func ListUsers(ctx context.Context, m *sessiondb.Manager, prefix string, p pager.Paging) (pager.Page[User], error) {
-	page, err := m.Users().Browse(ctx, prefix, p)
-	return convert(page, func(u sessiondb.UserSummary) User {
+	page, err := browse.Of(m.Scope).Users(ctx, prefix, p)
+	return convert(page, func(u browse.UserSummary) User {
 		return User{Name: u.Name, Sessions: u.Sessions, LoggedIn: u.LoggedIn.UTC(), LastAccess: u.LastAccess.UTC()}
 	}), err
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/tidwall/gjson"
 
 	"klatch/internal/budget"
-	"klatch/internal/sessiondb"
+	"klatch/internal/storage/monitor"
 	"klatch/internal/tenant"
 )
 
@@ -32,7 +32,7 @@ func (c *Call) admit(op Operation) (*tenant.Limiter, error) {
 			return c.tenant.Limiter, err
 		}
 	}
-	c.Request = c.Request.WithContext(sessiondb.ForLogout(c.Context()))
+	c.Request = c.Request.WithContext(monitor.ForLogout(c.Context()))
 	limiter := c.tenant.Limiter.Logouts()
 	return limiter, limiter.Acquire(time.Now())
 }

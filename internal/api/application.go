@@ -5,8 +5,13 @@ import (
 	"net/url"
 	"strings"
 
+	"golang.org/x/sync/errgroup"
+
 	"klatch/internal/http/problem"
+	"klatch/internal/record/pager"
+	"klatch/internal/sessiondb/browse"
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/sessiondb/table"
 )
 
 // applicationHeader names the application whose sessions and users a call means. Without it, a call means all.
@@ -32,17 +37,33 @@ func (c Call) application() (rules.Application, error) {
 }
 
 // clearApplication ends one page of an application's sessions. The path names the application, so that a missing header
-// cannot end those of all applications.
+// cannot end those of all applications. A session that begins or is rotated meanwhile may remain.
 func (c Call) clearApplication() error {
 	application, err := rules.NewApplication(c.Request.PathValue("name"))
 	if err != nil {
 		return err
 	}
-	next, err := c.sessions.For(application).Clear(c.Context(), c.query.Get("cursor"))
+	ctx, db := c.Context(), c.sessions.For(application)
+	paging := pager.Paging{Cursor: c.query.Get("cursor"), Limit: 4 * table.BulkWorkers}
+	page, err := browse.Of(db.Scope).Page(ctx, browse.Filter{}, paging)
 	if err != nil {
+		return err
+	}
+	var deletes errgroup.Group
+	deletes.SetLimit(table.BulkWorkers)
+	for _, s := range page.Items {
+		deletes.Go(func() error {
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			_, err := db.Delete(ctx, s.ID)
+			return err
+		})
+	}
+	if err := deletes.Wait(); err != nil {
 		return err
 	}
 	return c.writeJSON(http.StatusOK, struct {
 		Next string `json:"next,omitempty"`
-	}{next})
+	}{page.Next})
 }

@@ -88,7 +88,7 @@ func (c Call) readChange() (*change, error) {
 		return nil, err
 	}
 	if c.mergesUnchecked(ch) {
-		c.sessions.NoteUnchecked()
+		c.sessions.Reports.NoteUnchecked()
 	}
 	if ch.Secret != "" || c.Request.Header[keyHeader] != nil {
 		ch.request, err = c.fingerprint(body)
@@ -233,7 +233,7 @@ func (c Call) apply(ch *change, s *sessiondb.Session) error {
 			return err
 		}
 	}
-	settings := c.sessions.Settings()
+	settings := c.sessions.Settings
 	return s.SetTimeouts(ch.Idle.resolve(settings.Idle), ch.Absolute.resolve(settings.Absolute))
 }
 

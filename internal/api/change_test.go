@@ -322,7 +322,7 @@ func TestSaveIsAppliedOnceInOneStoreCall(t *testing.T) {
 
 func TestSaveFollowsConflictSetting(t *testing.T) {
 	r := newRig(t)
-	r.api.Service.Tenants.(only).Sessions = *r.manager.Tenant("strict", sessiondb.Settings{Conflict: rules.Strict})
+	r.api.Service.Tenants.(only).Sessions = *r.manager.ForTenant("strict", sessiondb.Settings{Conflict: rules.Strict})
 	cookie := r.start(`{"changed":1,"deleted":1,"mine":1}`)
 	seen := r.read(cookie).body["seen"]
 	r.expect(200, "PATCH", "/v1/session", `{"changed":2,"deleted":null,"added":2}`, cookie)
@@ -340,7 +340,7 @@ func TestSaveFollowsConflictSetting(t *testing.T) {
 
 func TestClearAndLoginFollowConflictSetting(t *testing.T) {
 	r := newRig(t)
-	r.api.Service.Tenants.(only).Sessions = *r.manager.Tenant("strict", sessiondb.Settings{Conflict: rules.Strict})
+	r.api.Service.Tenants.(only).Sessions = *r.manager.ForTenant("strict", sessiondb.Settings{Conflict: rules.Strict})
 	for _, c := range []struct {
 		path, change string
 		want         int

@@ -9,6 +9,7 @@ import (
 	"klatch/internal/http/problem"
 	"klatch/internal/sessiondb"
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/storage/monitor"
 )
 
 const (
@@ -86,7 +87,7 @@ func (c Call) login(ch *change, save loginFunc) error {
 	}
 	defer c.allowWait(req.Wait)()
 	if ch.logsOut() {
-		c.Request = c.Request.WithContext(sessiondb.ForLogout(c.Context()))
+		c.Request = c.Request.WithContext(monitor.ForLogout(c.Context()))
 	}
 	s, err := c.sessions.Open(c.Context(), c.cookie, load)
 	if err != nil {

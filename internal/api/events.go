@@ -49,7 +49,7 @@ func (c Call) getEvents() error {
 		if topics[i], err = events.ParseTopic(c.tenant.Space, name); err != nil {
 			return problem.BadRequest("Query parameter topic: %v.", err)
 		}
-		topics[i] = topics[i].Of(c.sessions.Application().Name())
+		topics[i] = topics[i].Of(c.sessions.Application.Name())
 	}
 	subscriber, err := c.api.Service.Events.Subscribe(topics, c.Request.Header.Get("Last-Event-ID"))
 	if err != nil {

@@ -19,6 +19,7 @@ import (
 	"klatch/internal/http/problem"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/rules"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -127,8 +128,8 @@ func (c Call) recordOf(result any, content []byte) *proto.Operation {
 	var versions []proto.Version
 	c.respond(resp, func(c Call) error {
 		switch done := result.(type) {
-		case *sessiondb.Session:
-			c.setETag(done.Version())
+		case *rules.Revision:
+			c.setETag(done.Changed)
 		case []document.Written:
 			switch c.Request.Method {
 			case http.MethodPut:

@@ -21,7 +21,7 @@ import (
 	"klatch/internal/budget"
 	"klatch/internal/clock"
 	"klatch/internal/http/problem"
-	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/locks"
 	"klatch/internal/sessiondb/rules"
 )
 
@@ -83,7 +83,7 @@ func (c Call) readJSON(v any) error {
 	if c.tenant == nil {
 		return c.readLimitedJSON(v, maxAdminBody)
 	}
-	return c.readLimitedJSON(v, c.tenant.Sessions.MaxBytes())
+	return c.readLimitedJSON(v, c.tenant.Sessions.Settings.MaxBytes)
 }
 
 // readOptionalJSON is like readJSON, but accepts a request without a body.
@@ -234,9 +234,9 @@ func (p *maxWait) UnmarshalJSON(text []byte) error {
 		return nil
 	}
 	var d duration
-	if err := d.UnmarshalJSON(text); err != nil || d < 0 || time.Duration(d) > sessiondb.MaxLeaseWait {
+	if err := d.UnmarshalJSON(text); err != nil || d < 0 || time.Duration(d) > locks.MaxWait {
 		return fmt.Errorf(`wait %.40s: use a form like "5s" or a number of seconds, up to %s, or 0 not to wait`,
-			text, sessiondb.MaxLeaseWait)
+			text, locks.MaxWait)
 	}
 	*p = maxWait(d)
 	return nil

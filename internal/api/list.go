@@ -10,7 +10,7 @@ import (
 	"klatch/internal/admin"
 	"klatch/internal/http/problem"
 	"klatch/internal/record/pager"
-	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/browse"
 )
 
 // listing returns an operation that pages through the selected tenant's data.
@@ -69,7 +69,7 @@ func (c Call) listSessions(paging pager.Paging) error {
 	if maxAge > 0 && minAge > maxAge {
 		return problem.BadRequest("The minimum age %v exceeds the maximum age %v.", minAge, maxAge)
 	}
-	filter := sessiondb.Filter{
+	filter := browse.Filter{
 		IDPrefix: c.query.Get("prefix"), User: c.query.Get("user"), MinAge: minAge, MaxAge: maxAge, MinBytes: minBytes,
 	}
 	page, err := admin.ListSessions(c.Context(), c.sessions, filter, paging)

@@ -36,7 +36,7 @@ func TestListingsShowOneTenantWithoutSecrets(t *testing.T) {
 	tenants, first := sites{}, r.api.Service.Tenants.(only)
 	for _, name := range []string{"shop", "shop2"} {
 		tenants[name] = &Tenant{Name: name, Space: name, Policy: first.Policy,
-			Sessions: *r.manager.Tenant(name, sessiondb.Settings{}), Documents: first.Documents.Tenant(name, 0)}
+			Sessions: *r.manager.ForTenant(name, sessiondb.Settings{}), Documents: first.Documents.Tenant(name, 0)}
 	}
 	r.api.Service.Tenants = tenants
 

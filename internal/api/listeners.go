@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/listeners"
 )
 
 // maxClaimBody has room for the most session IDs that a claim can name.
@@ -23,10 +24,10 @@ func (c Call) claimEnded() error {
 			return err
 		}
 	}
-	opts := sessiondb.ClaimOptions{Sessions: body.Sessions, HeadStart: time.Duration(body.HeadStart), Memory: c.held}
+	opts := listeners.ClaimOptions{Sessions: body.Sessions, HeadStart: time.Duration(body.HeadStart), Memory: c.held}
 	var gone []string
 	opts.Gone = func(id string) { gone = append(gone, strconv.Quote(id)) }
-	claims, more, err := c.sessions.Listeners().Claim(c.Context(), c.Request.PathValue("name"), opts)
+	claims, more, err := listeners.Of(c.sessions.Scope).Claim(c.Context(), c.Request.PathValue("name"), opts)
 	if err != nil {
 		return err
 	}
@@ -36,7 +37,7 @@ func (c Call) claimEnded() error {
 			text = append(text, ',')
 		}
 		text = fmt.Appendf(text, `{"receipt":"%s","session":`, claim.Receipt)
-		text = sessionBody{Session: claim.Session}.appendTo(text)
+		text = sessionBody{Session: sessiondb.View(claim.Last)}.appendTo(text)
 		text[len(text)-1] = '}' // in place of the newline
 	}
 	if body.Sessions != nil {

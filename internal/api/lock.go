@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"klatch/internal/http/problem"
-	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/locks"
 	"klatch/internal/sessiondb/rules"
 	"klatch/proto"
 )
@@ -18,8 +18,8 @@ const lockHeader = "Klatch-Lock"
 // allowWait extends the request's deadline by the lock wait, so that a full requestTimeout remains once the lock is
 // acquired.
 func (c *Call) allowWait(wait time.Duration) context.CancelFunc {
-	wait = cmp.Or(wait, c.sessions.LeaseWait())
-	return c.SetTimeout(requestTimeout + min(max(wait, 0), sessiondb.MaxLeaseWait))
+	wait = cmp.Or(wait, c.sessions.Settings.LeaseWait)
+	return c.SetTimeout(requestTimeout + min(max(wait, 0), locks.MaxWait))
 }
 
 // acquireLock locks a session on behalf of a client.
@@ -36,7 +36,7 @@ func (c Call) acquireLock() error {
 		return err
 	}
 	defer c.allowWait(time.Duration(body.Wait))()
-	token, s, err := c.sessions.Locker().AcquireForClient(c.Context(), c.id, sessiondb.LeaseOptions{
+	token, s, err := c.sessions.AcquireForClient(c.Context(), c.id, locks.Options{
 		TTL: time.Duration(body.TTL), Wait: time.Duration(body.Wait), After: load.After, Proof: load.Proof,
 		Passive: load.Passive, ByCookie: load.ByCookie, Lazy: true,
 	})
@@ -71,7 +71,7 @@ func (c Call) renewLock() error {
 	if err != nil {
 		return err
 	}
-	opts := sessiondb.LeaseOptions{TTL: time.Duration(body.TTL)}
+	opts := locks.Options{TTL: time.Duration(body.TTL)}
 	if opts.Passive, err = boolParameter(c.query, "passive"); err != nil {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 
 	"klatch/internal/http/problem"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/remember"
 )
 
 // rememberHeader carries a remember token: the secret that a client has tied to a "remember me" cookie.
@@ -27,9 +28,9 @@ func (c Call) rememberSession() error {
 	proof := c.Request.Header.Get(proofHeader)
 	var err error
 	if body.Idle == 0 {
-		err = c.sessions.UseToken(c.Context(), c.id, proof, body.Token)
+		err = remember.Of(c.sessions).Use(c.Context(), c.id, proof, body.Token)
 	} else {
-		err = c.sessions.IssueToken(c.Context(), c.id, proof, body.Token, time.Duration(body.Idle))
+		err = remember.Of(c.sessions).Issue(c.Context(), c.id, proof, body.Token, time.Duration(body.Idle))
 	}
 	if err != nil {
 		return err
@@ -51,7 +52,7 @@ func (c Call) getRemembered() error {
 	if err != nil {
 		return err
 	}
-	user, idle, err := c.sessions.Remembered(c.Context(), token)
+	user, idle, err := remember.Of(c.sessions).Check(c.Context(), token)
 	if err != nil {
 		return err
 	}

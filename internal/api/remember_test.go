@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/sessiondb/logoutall"
 	"klatch/internal/sessiondb/rules"
 )
 
@@ -57,7 +58,7 @@ func TestEveryLogoutEndsTheRememberToken(t *testing.T) {
 		"revocation": func(r *rig, _ device) { r.expect(204, "DELETE", "/v1/users/ann/sessions", "", shop) },
 		"operator":   func(r *rig, _ device) { r.expect(204, "DELETE", "/v1/users/ann/sessions", "") },
 		"everyone": func(r *rig, _ device) {
-			if _, err := r.manager.LogoutAll(r.t.Context()); err != nil {
+			if _, err := logoutall.Of(r.manager.Scope).LogoutAll(r.t.Context()); err != nil {
 				r.t.Fatal(err)
 			}
 		},

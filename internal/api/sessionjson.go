@@ -54,7 +54,7 @@ func (c Call) writeSession(status int, body sessionBody) error {
 	}
 	// After a minimal response, the client has still not seen the changes of other requests.
 	needsSeen := body.result == nil && (body.seen == nil || !body.minimal)
-	if needsSeen && c.sessions.Settings().Conflict == rules.Strict {
+	if needsSeen && c.sessions.Settings.Conflict == rules.Strict {
 		body.seen = digests(rules.DigestsOf(body.Attributes()))
 	}
 	contentType := "application/json"

@@ -130,7 +130,7 @@ func TestSaveByAttributeIsValidatedAcrossLoginAndUnderStrict(t *testing.T) {
 	proof := "Klatch-Proof: " + read.header.Get("Klatch-Proof")
 	r.expectProblem(409, "conflict", "POST", save, read.naming(own, byAttribute), cookie, proof)
 
-	r.api.Service.Tenants.(only).Sessions = *r.manager.Tenant("strict", sessiondb.Settings{Conflict: rules.Strict})
+	r.api.Service.Tenants.(only).Sessions = *r.manager.ForTenant("strict", sessiondb.Settings{Conflict: rules.Strict})
 	cookie = r.start(`{"cart":0,"theme":0}`)
 	read = r.read(cookie)
 	r.expect(200, "POST", save, read.naming(`"attributes":{"cart":1}`, ""), cookie)
@@ -295,7 +295,7 @@ func TestSaveWithoutSnapshotIsReportedForAWhile(t *testing.T) {
 		r := newRig(t)
 		expect := func(want ...string) {
 			t.Helper()
-			if got := r.manager.Unchecked(); !slices.Equal(got, want) {
+			if got := r.manager.Reports.Unchecked(); !slices.Equal(got, want) {
 				t.Errorf("Unchecked() = %q, want %q", got, want)
 			}
 		}

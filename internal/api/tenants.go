@@ -10,6 +10,7 @@ import (
 	"klatch/internal/access"
 	"klatch/internal/admin"
 	"klatch/internal/http/problem"
+	"klatch/internal/sessiondb/logoutall"
 	"klatch/internal/telemetry/redact"
 	"klatch/internal/tenant"
 	"klatch/proto"
@@ -158,7 +159,7 @@ func (c Call) logoutTenant() error {
 	if err != nil {
 		return problem.OfTenant(err)
 	}
-	unconfirmed, err := t.Sessions.LogoutAll(c.Context())
+	unconfirmed, err := logoutall.Of(t.Sessions.Scope).LogoutAll(c.Context())
 	if err != nil {
 		return err
 	}

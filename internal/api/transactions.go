@@ -36,7 +36,7 @@ type documentWrite struct {
 
 // maxTransactionBody returns the size limit of a transaction body, which is a multiple of the document size limit.
 func (c Call) maxTransactionBody() int {
-	return min(8*c.tenant.Sessions.MaxBytes(), store.MaxValueBytes)
+	return min(8*c.tenant.Sessions.Settings.MaxBytes, store.MaxValueBytes)
 }
 
 // transact updates several documents atomically.

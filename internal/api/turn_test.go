@@ -129,8 +129,8 @@ func TestWaitsNameTheFrameworksRoutesAndTheTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.waitBehind(r.start(`{}`), "/api/export/sesame /api/export/%7Bname%7D", "/api/cart/tea /api/cart/:item", 1)
-		got := fmt.Sprint(r.manager.Waits(r.tenant.Space)[0].Route)
-		for _, w := range r.manager.Waits(r.tenant.Space) {
+		got := fmt.Sprint(r.manager.Reports.Waits(r.tenant.Space, r.manager.Turns)[0].Route)
+		for _, w := range r.manager.Reports.Waits(r.tenant.Space, r.manager.Turns) {
 			got += fmt.Sprint(" behind ", w.Holder, " ", w.Granted, " ", w.Mean())
 		}
 		if want := "POST /api/cart/:item behind POST /api/export/{name} 1 1s"; got != want {

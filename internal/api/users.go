@@ -3,6 +3,8 @@ package api
 import (
 	"net/http"
 	"time"
+
+	"klatch/internal/sessiondb/users"
 )
 
 // deviceBody is the JSON representation of one of a user's sessions.
@@ -18,7 +20,7 @@ type deviceBody struct {
 
 func (c Call) getDevices() error {
 	name := c.Request.PathValue("name")
-	devices, err := c.sessions.Users().Devices(c.Context(), name)
+	devices, err := users.Of(c.sessions.Scope).Devices(c.Context(), name)
 	if err != nil {
 		return err
 	}
@@ -35,7 +37,7 @@ func (c Call) getDevices() error {
 func (c Call) logoutUser() error {
 	proof := c.Request.Header.Get(proofHeader)
 	name := c.Request.PathValue("name")
-	unconfirmed, err := c.sessions.Users().LogoutUserIn(c.Context(), name, proof, c.query["also"])
+	unconfirmed, err := users.Of(c.sessions.Scope).LogoutUserIn(c.Context(), name, proof, c.query["also"])
 	if err != nil {
 		return err
 	}

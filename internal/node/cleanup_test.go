@@ -9,6 +9,7 @@ import (
 	"klatch/internal/config"
 	"klatch/internal/record/quota"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/logoutall"
 	"klatch/internal/testkit/netsim"
 	"klatch/proto"
 )
@@ -31,7 +32,7 @@ func logOutAtFullQuota(t *testing.T, nodes int) *rig {
 		noError(t, err)
 	}
 	first.faults.set(500*time.Millisecond, 0, false)
-	_, err := first.running().sessions.LogoutAll(t.Context())
+	_, err := logoutall.Of(first.running().sessions.Scope).LogoutAll(t.Context())
 	noError(t, err)
 	return r
 }

@@ -10,6 +10,7 @@ import (
 
 	"klatch/internal/sessiondb"
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/sessiondb/users"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
 )
@@ -53,7 +54,7 @@ func TestStartToleratesCorruptRecords(t *testing.T) {
 	if _, err := second.Sessions().Create(t.Context(), sessiondb.Draft{User: "ann"}); err != nil {
 		t.Errorf("Create() = %v, want nil", err)
 	}
-	if devices, err := second.Sessions().Users().Devices(t.Context(), "ann"); err != nil || len(devices) != 1 {
+	if devices, err := users.Of(second.Sessions().Scope).Devices(t.Context(), "ann"); err != nil || len(devices) != 1 {
 		t.Errorf("%d devices, %v, want the new one", len(devices), err)
 	}
 	before, err := second.purges.Latest(t.Context(), proto.DefaultTenant)

@@ -15,6 +15,7 @@ import (
 	"klatch/internal/document"
 	"klatch/internal/secret"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/locks"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/tenant"
 	"klatch/internal/testkit"
@@ -98,7 +99,7 @@ func TestNodeAcknowledgesNothingWithoutStandby(t *testing.T) {
 			return err
 		},
 		"lock": func(ctx context.Context, n *Node) error {
-			_, err := n.Sessions().Locker().Acquire(ctx, locked.ID(), sessiondb.LeaseOptions{})
+			_, err := n.Sessions().Acquire(ctx, locked.ID(), locks.Options{})
 			return err
 		},
 		"document": func(ctx context.Context, n *Node) error {

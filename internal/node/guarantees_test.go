@@ -13,6 +13,7 @@ import (
 	"klatch/cluster"
 	"klatch/internal/config"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/locks"
 	"klatch/internal/sessiondb/rules"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit/netsim"
@@ -98,7 +99,7 @@ func TestRollbackRevokesLocksWithoutRepeatingTheirTokens(t *testing.T) {
 		ctx, id := r.t.Context(), r.nodes[0].create("old")
 		holder, next := r.nodes[0].running().sessions, r.nodes[1].running().sessions
 		before := r.records()
-		lost, s, err := holder.Locker().AcquireForClient(ctx, id, sessiondb.LeaseOptions{})
+		lost, s, err := holder.AcquireForClient(ctx, id, locks.Options{})
 		noError(r.t, err)
 		time.Sleep(time.Second)
 		r.rollBack(before)
@@ -106,7 +107,7 @@ func TestRollbackRevokesLocksWithoutRepeatingTheirTokens(t *testing.T) {
 		if err := holder.Commit(ctx, s, sessiondb.Request{Lease: lost}); !errors.Is(err, rules.ErrLockLost) {
 			r.t.Errorf("Commit() under the lost lock = %v, want ErrLockLost", err)
 		}
-		if token, _, err := next.Locker().AcquireForClient(ctx, id, sessiondb.LeaseOptions{Wait: -1}); err != nil ||
+		if token, _, err := next.AcquireForClient(ctx, id, locks.Options{Wait: -1}); err != nil ||
 			token <= lost {
 			r.t.Errorf("AcquireForClient() = %d, %v, want a token above %d", token, err, lost)
 		}
@@ -157,7 +158,7 @@ func TestOutageFailsClosedDespiteLeases(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		ctx, e, id := r.t.Context(), r.n4.running(), r.n4.create("v")
 		read := func() error {
-			lease, err := e.sessions.Locker().Acquire(ctx, id, sessiondb.LeaseOptions{})
+			lease, err := e.sessions.Acquire(ctx, id, locks.Options{})
 			if err != nil {
 				return err
 			}

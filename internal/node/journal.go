@@ -27,7 +27,7 @@ const (
 var journalMethod = cluster.Method[struct{}, journal.Copy]{Name: "session.journal", Private: true}
 
 func (s *services) serveJournal(context.Context, struct{}) (journal.Copy, error) {
-	return s.sessions.Logouts().Copy(cluster.MaxPrivateBytes - 1<<20), nil
+	return s.sessions.Sessions.Logouts.Copy(cluster.MaxPrivateBytes - 1<<20), nil
 }
 
 // copyJournal adds the logouts that a ready peer remembers, if there is one.
@@ -42,7 +42,7 @@ func (s *services) copyJournal(ctx context.Context) {
 		calls.Go(func() {
 			copied, err := cluster.Call(ctx, s.publisher.Cluster, peer, journalMethod, struct{}{})
 			if err == nil {
-				first.Do(func() { s.sessions.Logouts().Prepend(copied) })
+				first.Do(func() { s.sessions.Sessions.Logouts.Prepend(copied) })
 				cancel()
 			} else if !errors.Is(ctx.Err(), context.Canceled) {
 				s.logger.Info("could not copy the recent logouts of a peer", zap.Error(err))

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/locks"
 )
 
 // A restarted node acquires a lease. A peer that is unaware of the restart must not take the lease over as if it
@@ -18,13 +18,13 @@ func TestLeaseOfRestartedNodeIsKept(t *testing.T) {
 		holder.crash()
 		r.network.Partition(addrs(holder), addrs(r.nodes[1:]...))
 		holder.start()
-		lease, err := holder.running().sessions.Locker().Acquire(context.Background(), id, sessiondb.LeaseOptions{})
+		lease, err := holder.running().sessions.Acquire(context.Background(), id, locks.Options{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer lease.Release(context.Background())
-		if _, err := other.running().sessions.Locker().Acquire(context.Background(), id,
-			sessiondb.LeaseOptions{Wait: time.Second}); err == nil {
+		if _, err := other.running().sessions.Acquire(context.Background(), id,
+			locks.Options{Wait: time.Second}); err == nil {
 			t.Error("Acquire() of a held lease succeeded, want an error")
 		}
 	})
@@ -35,7 +35,7 @@ func TestLeaseOfKilledNodeIsFreeAfterRestart(t *testing.T) {
 	inRig(t, 3, func(r *rig) {
 		holder, other := r.nodes[0], r.nodes[1]
 		id := holder.create("x")
-		late, err := holder.running().sessions.Locker().Acquire(context.Background(), id, sessiondb.LeaseOptions{})
+		late, err := holder.running().sessions.Acquire(context.Background(), id, locks.Options{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -43,8 +43,8 @@ func TestLeaseOfKilledNodeIsFreeAfterRestart(t *testing.T) {
 		holder.crash()
 		holder.start()
 		r.awaitWhole(time.Second)
-		next, err := other.running().sessions.Locker().Acquire(context.Background(), id,
-			sessiondb.LeaseOptions{Wait: -1})
+		next, err := other.running().sessions.Acquire(context.Background(), id,
+			locks.Options{Wait: -1})
 		if err != nil {
 			t.Fatal(err)
 		}

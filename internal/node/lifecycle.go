@@ -269,7 +269,7 @@ func (n *Node) supervise(wanted context.Context) {
 		if n.config.Application { // the program may never call Err
 			n.logger.Error("the node stopped unexpectedly", zap.Error(n.cause))
 		}
-		n.sessions.StopWatches()
+		n.sessions.Sessions.Stop()
 	}
 	n.result = errors.Join(n.result, n.stop())
 	n.stopReports.send(n.result)
@@ -318,7 +318,7 @@ func (n *Node) interruptWaiters(ctx context.Context) error {
 	n.events.Close()
 	timer := time.AfterFunc(lockTimeout, func() {
 		n.sessions.Locker().StopWaiting()
-		n.sessions.Turns().StopWaiting()
+		n.sessions.Turns.StopWaiting()
 	})
 	context.AfterFunc(ctx, func() { timer.Stop() })
 	return nil
@@ -366,7 +366,7 @@ func (n *Node) BeginDrain() {
 	if n.stopping.Load() {
 		return
 	}
-	n.sessions.StopWatches()
+	n.sessions.Sessions.Stop()
 	n.setState(proto.Draining)
 	n.cluster.SetState(proto.Draining)
 	n.appCaches.BeginLeave()

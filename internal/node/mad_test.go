@@ -17,7 +17,7 @@ import (
 	"klatch/internal/document"
 	"klatch/internal/node"
 	"klatch/internal/record"
-	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/locks"
 	"klatch/internal/sessiondb/rules"
 	"klatch/internal/tenant"
 	"klatch/internal/testkit/netsim"
@@ -99,7 +99,7 @@ func lieToNodes(r *rig, seed uint64) {
 	})
 	check(err)
 	free, held := r.nodes[0].create("free"), r.nodes[0].create("held")
-	lease, err := other.sessions.Locker().Acquire(ctx, held, sessiondb.LeaseOptions{})
+	lease, err := other.sessions.Acquire(ctx, held, locks.Options{})
 	check(err)
 	_, _, err = victim.documents.Put(ctx, "doc", document.Draft{Body: []byte("true")}, document.Condition{})
 	check(err)
@@ -146,7 +146,7 @@ func lieToNodes(r *rig, seed uint64) {
 			if epoch, err := e.purges.Current(ctx, "shop"); err != nil || epoch != receipt.Epoch {
 				t.Errorf("%s: epoch %d, error %v, want %d", n.name, epoch, err, receipt.Epoch)
 			}
-			if _, err := e.sessions.Locker().Acquire(ctx, held, sessiondb.LeaseOptions{Wait: -1}); !errors.Is(err,
+			if _, err := e.sessions.Acquire(ctx, held, locks.Options{Wait: -1}); !errors.Is(err,
 				rules.ErrLocked) {
 				t.Errorf("%s: Acquire(held lease) = %v, want ErrLocked", n.name, err)
 			}
@@ -184,7 +184,7 @@ func TestForgedLeaveReleasesNoLock(t *testing.T) {
 	inRig(t, 2, func(r *rig) {
 		holder, victim := r.nodes[0], r.nodes[1]
 		id := holder.create("x")
-		lease, err := holder.running().sessions.Locker().Acquire(context.Background(), id, sessiondb.LeaseOptions{})
+		lease, err := holder.running().sessions.Acquire(context.Background(), id, locks.Options{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -197,8 +197,8 @@ func TestForgedLeaveReleasesNoLock(t *testing.T) {
 				t.Fatal(err)
 			}
 			time.Sleep(10 * time.Millisecond)
-			if _, err := victim.running().sessions.Locker().Acquire(context.Background(), id,
-				sessiondb.LeaseOptions{Wait: -1}); !errors.Is(err, rules.ErrLocked) {
+			if _, err := victim.running().sessions.Acquire(context.Background(), id,
+				locks.Options{Wait: -1}); !errors.Is(err, rules.ErrLocked) {
 				t.Fatalf("Acquire(held lock) = %v, want ErrLocked", err)
 			}
 		}

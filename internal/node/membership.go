@@ -161,7 +161,7 @@ func (n *Node) registerHandlers(mux *cluster.Mux) {
 	n.purges.Register(mux)
 	n.caches.Register(mux)
 	n.appCaches.Register(mux)
-	n.sessions.Turns().Register(mux)
+	n.sessions.Turns.Register(mux)
 	n.agent.Register(mux)
 	n.parts.Timeline.Register(mux)
 	n.settings.Register(mux)

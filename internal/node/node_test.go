@@ -19,6 +19,7 @@ import (
 
 	"klatch/internal/config"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/locks"
 	"klatch/internal/testkit"
 )
 
@@ -115,8 +116,8 @@ func TestLeaseWaitersAreReleasedOnLeave(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := n.sessions.Locker().AcquireForClient(t.Context(), s.ID(),
-		sessiondb.LeaseOptions{TTL: time.Minute}); err != nil {
+	if _, _, err := n.sessions.AcquireForClient(t.Context(), s.ID(),
+		locks.Options{TTL: time.Minute}); err != nil {
 		t.Fatal(err)
 	}
 	answered := make(chan error, 1)

@@ -10,6 +10,7 @@ import (
 	"klatch/internal/events"
 	"klatch/internal/membership/liveness"
 	"klatch/internal/membership/trust"
+	"klatch/internal/sessiondb/replay"
 	"klatch/proto"
 )
 
@@ -103,7 +104,7 @@ func (s *services) apply(from proto.Sender, item proto.Notification) {
 	case proto.EventCursor:
 		s.events.Join(it)
 	case proto.Logout:
-		s.sessions.ReceiveLogout(it)
+		replay.Of(s.sessions.Scope).Receive(it)
 	}
 }
 

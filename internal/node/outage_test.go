@@ -14,6 +14,7 @@ import (
 	"klatch/internal/document"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/users"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/tenant"
 	"klatch/internal/testkit/netsim"
@@ -47,7 +48,7 @@ func (r *rig) cacheEachKind() []cachedKind {
 	kinds := []cachedKind{
 		{"session", load(id), func(e *process) error { return second(e.sessions.Delete(ctx, id)) }},
 		{"user", load(login.ID()), func(e *process) error {
-			return second(e.sessions.Users().LogoutUser(ctx, "alice"))
+			return second(users.Of(e.sessions.Scope).LogoutUser(ctx, "alice"))
 		}},
 		{"document", func(e *process) error {
 			return second(e.documents.Get(ctx, "doc", document.ReadOptions{}))

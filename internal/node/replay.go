@@ -8,6 +8,7 @@ import (
 
 	"klatch/internal/clock"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/replay"
 	"klatch/internal/telemetry/health"
 )
 
@@ -62,10 +63,10 @@ func (r *replays) heartbeat() (unreportedLoss bool) {
 	if r.finished < r.requested {
 		return false
 	}
-	repeated := r.sessions.RepeatedLogouts()
+	repeated := r.sessions.Sessions.Repeated.Load()
 	unreportedLoss = repeated != r.repeated && r.lost.IsZero()
 	r.repeated = repeated
-	r.sessions.Logouts().Advance()
+	r.sessions.Sessions.Logouts.Advance()
 	if !r.lost.IsZero() && clock.Elapsed(r.reported, r.now()) >= rollbackWarning {
 		r.lost = time.Time{}
 		r.problems.Set(health.StoreRolledBack, "")
@@ -80,7 +81,7 @@ func (r *replays) run(ctx context.Context) {
 		requested := r.requested
 		r.mu.Unlock()
 		// The health probes report why the store fails.
-		for pause := minReplayPause; r.sessions.ReplayLogouts(ctx) != nil; pause = min(2*pause, maxReplayPause) {
+		for pause := minReplayPause; replay.Of(r.sessions.Scope).Run(ctx) != nil; pause = min(2*pause, maxReplayPause) {
 			if clock.Sleep(ctx, pause) != nil {
 				return
 			}
@@ -101,7 +102,7 @@ func (r *replays) report() {
 	if r.finished < r.requested {
 		progress = "has yet to repeat"
 	}
-	coverage := r.sessions.Logouts().Coverage()
+	coverage := r.sessions.Sessions.Logouts.Coverage()
 	var overflow string
 	if coverage.Full {
 		overflow = ", and had too little memory for earlier ones"

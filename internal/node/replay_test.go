@@ -10,6 +10,7 @@ import (
 	"klatch/internal/config"
 	"klatch/internal/sessiondb"
 	"klatch/internal/sessiondb/journal"
+	"klatch/internal/sessiondb/replay"
 	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/logouts"
@@ -171,7 +172,7 @@ func TestReplaySparesLaterLogin(t *testing.T) {
 		n2.running().records.Reset()
 		later := logouts.LogIn(r.t, n2.sessions(), "ann")
 		n1.awaitReplay()
-		noError(r.t, n1.sessions().ReplayLogouts(r.t.Context())) // a second replay changes nothing
+		noError(r.t, replay.Of(n1.sessions().Scope).Run(r.t.Context())) // a second replay changes nothing
 		time.Sleep(time.Second)
 		for _, n := range []*machine{n2, n1} {
 			n.wantLoggedIn(ann, false)

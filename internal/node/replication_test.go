@@ -13,6 +13,7 @@ import (
 	"klatch/internal/config"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/locks"
 	"klatch/internal/testkit"
 )
 
@@ -63,7 +64,7 @@ func TestReplicasCarryTheCASOfTouchesAndLocks(t *testing.T) {
 				first.load(id, sessiondb.LoadOptions{})
 			},
 			func() {
-				lease, err := sessions.Locker().Acquire(r.t.Context(), id, sessiondb.LeaseOptions{})
+				lease, err := sessions.Acquire(r.t.Context(), id, locks.Options{})
 				noError(r.t, err)
 				lease.Release(r.t.Context())
 			},

@@ -67,7 +67,7 @@ func (r *rollbacks) Drop() {
 func (r *rollbacks) Reload(ctx context.Context, served bool) error {
 	ctx, cancel := context.WithTimeout(ctx, reloadTimeout)
 	defer cancel()
-	r.services.sessions.Logouts().Clear() // the restore has decided which logouts apply to its records
+	r.services.sessions.Sessions.Logouts.Clear() // the restore has decided which logouts apply to its records
 	r.services.tenants.Reset()
 	if err := r.services.tenants.Refresh(ctx); err != nil {
 		return err

@@ -100,7 +100,7 @@ func TestLogoutsSurviveFailoverToLaggingStandby(t *testing.T) {
 			if kind.Name == logouts.Everyone.Name {
 				space = "other"
 			}
-			all = append(all, n.Sessions().Tenant(space, n.Sessions().Settings()))
+			all = append(all, n.Sessions().Tenant(space, n.Sessions().Settings))
 		}
 		return all
 	}
@@ -114,7 +114,7 @@ func TestLogoutsSurviveFailoverToLaggingStandby(t *testing.T) {
 		kinds[i].End(t, m, logins[i])
 	}
 	testkit.WaitFor(t, 30*time.Second, "the peer to know all logouts", func() bool {
-		return len(survivor.Sessions().Logouts().All()) >= len(writer.Sessions().Logouts().All())
+		return len(survivor.Sessions().Sessions.Logouts.All()) >= len(writer.Sessions().Sessions.Logouts.All())
 	})
 	noError(t, writer.Close())
 	p.primary.Stop()
@@ -139,7 +139,7 @@ func TestLogoutsSurviveFailoverToLaggingStandby(t *testing.T) {
 		return strings.Contains(fmt.Sprint(survivor.problems.Now()), "has repeated the logouts")
 	})
 	t.Logf("the logouts were repeated %s after the promotion", time.Since(promoted))
-	survivor.Sessions().Logouts().Clear() // from here on, only the store keeps the users out
+	survivor.Sessions().Sessions.Logouts.Clear() // from here on, only the store keeps the users out
 	survivor.rollbacks.Drop()
 	for i, m := range managers(survivor) {
 		if err := logins[i].Check(m, false); err != nil {

@@ -14,6 +14,8 @@ import (
 
 	"klatch/internal/config"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/browse"
+	"klatch/internal/sessiondb/table"
 	"klatch/store"
 	_ "klatch/store/couchbase"
 )
@@ -92,7 +94,8 @@ func TestNodeListsItsSessions(t *testing.T) {
 		t.Fatal(err)
 	}
 	var found []string
-	if err := n.Sessions().List(t.Context(), func(s *sessiondb.Session) error {
+	if err := browse.Of(n.Sessions().Scope).List(t.Context(), func(entry *table.Entry) error {
+		s := sessiondb.View(entry)
 		found = append(found, s.ID())
 		return nil
 	}); err != nil || !slices.Equal(found, []string{made.ID()}) {

@@ -12,6 +12,7 @@ import (
 	"klatch/internal/document"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/locks"
 	"klatch/internal/testkit/netsim"
 	"klatch/proto"
 )
@@ -149,7 +150,7 @@ func TestUnchangedContentIsNotConfirmed(t *testing.T) {
 	t.Parallel()
 	inVisibilityRig(t, true, func(r *rig) {
 		id, began := r.cacheEverywhere("v"), time.Now()
-		lease, err := r.nodes[0].running().sessions.Locker().Acquire(r.t.Context(), id, sessiondb.LeaseOptions{})
+		lease, err := r.nodes[0].running().sessions.Acquire(r.t.Context(), id, locks.Options{})
 		r.must(err)
 		lease.Release(r.t.Context())
 		if waited := time.Since(began); waited != 0 {

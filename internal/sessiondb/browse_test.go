@@ -11,16 +11,18 @@ import (
 	"time"
 
 	"klatch/internal/record/pager"
+	"klatch/internal/sessiondb/browse"
+	"klatch/internal/sessiondb/logoutall"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
 )
 
 // browse returns the IDs on all pages of a listing.
-func (n *nodes) browse(filter Filter, limit int) (ids []string) {
+func (n *nodes) browse(filter browse.Filter, limit int) (ids []string) {
 	n.t.Helper()
 	for paging, more := (pager.Paging{Limit: limit}), true; more; more = paging.Cursor != "" {
-		page, err := n.all[1].Browse(n.t.Context(), filter, paging)
+		page, err := browse.Of(n.all[1].Scope).Page(n.t.Context(), filter, paging)
 		if err != nil {
 			n.t.Fatal(err)
 		}
@@ -50,7 +52,7 @@ func TestBrowseAppliesFilters(t *testing.T) {
 		}
 		age := func() time.Duration { return time.Duration(random.IntN(2)*random.IntN(60)) * time.Second }
 		for range 100 {
-			f := Filter{User: users[random.IntN(4)], MinAge: age(), MaxAge: age(), MinBytes: 2000 * random.IntN(2)}
+			f := browse.Filter{User: users[random.IntN(4)], MinAge: age(), MaxAge: age(), MinBytes: 2000 * random.IntN(2)}
 			var want []string
 			for _, s := range all {
 				age := time.Since(s.Created())
@@ -66,7 +68,7 @@ func TestBrowseAppliesFilters(t *testing.T) {
 			}
 		}
 		isEpoch := func(key proto.Key) bool { return key.Kind == proto.KindEpoch }
-		if cached := slices.DeleteFunc(n.all[1].records.Cached(), isEpoch); len(cached) > 0 {
+		if cached := slices.DeleteFunc(n.all[1].Records.Cached(), isEpoch); len(cached) > 0 {
 			t.Errorf("browsing has cached %v", cached)
 		}
 	})
@@ -93,11 +95,11 @@ func TestBrowseOmitsEndedSessions(t *testing.T) {
 		n.rotate(0, rotated)
 		time.Sleep(time.Second)
 
-		if stored, err := store.Count(t.Context(), n.store, m.key("")); err != nil || stored != 5 {
+		if stored, err := store.Count(t.Context(), n.store, m.Key("")); err != nil || stored != 5 {
 			t.Fatalf("the store has %d session records, %v, want 5", stored, err)
 		}
 		for user, want := range map[string][]string{"": {rotated.ID()}, "ann": {rotated.ID()}, "bob": nil} {
-			if got := n.browse(Filter{User: user}, 1); !slices.Equal(got, want) {
+			if got := n.browse(browse.Filter{User: user}, 1); !slices.Equal(got, want) {
 				t.Errorf("Browse(user %q) = %v, want %v", user, got, want)
 			}
 		}
@@ -109,7 +111,7 @@ func TestBrowseByUserNeedsNoLister(t *testing.T) {
 		o.Records.Store = struct{ store.Store }{o.Records.Store}
 	}, func(t *testing.T, n *nodes) {
 		s := n.login(0, "ann", "phone")
-		page, err := n.all[1].Browse(t.Context(), Filter{User: "ann"}, pager.Paging{})
+		page, err := browse.Of(n.all[1].Scope).Page(t.Context(), browse.Filter{User: "ann"}, pager.Paging{})
 		if err != nil || len(page.Items) != 1 || page.Items[0].ID != s.ID() ||
 			page.Items[0].Label != "phone" {
 			t.Errorf("Browse() = %+v, %v, want the session on the phone, from the store", page, err)
@@ -122,7 +124,7 @@ func (n *nodes) browseUsers(prefix string, limit int) map[string]int {
 	n.t.Helper()
 	counts := map[string]int{}
 	for paging, more := (pager.Paging{Limit: limit}), true; more; more = paging.Cursor != "" {
-		page, err := n.all[1].Users().Browse(n.t.Context(), prefix, paging)
+		page, err := browse.Of(n.all[1].Scope).Users(n.t.Context(), prefix, paging)
 		if err != nil {
 			n.t.Fatal(err)
 		}
@@ -144,7 +146,7 @@ func TestBrowseUsersAgreesWithTheSessions(t *testing.T) {
 			var err error
 			switch action := random.IntN(5); {
 			case step%50 == 49:
-				_, err = m.LogoutAll(t.Context())
+				_, err = logoutall.Of(m.Scope).LogoutAll(t.Context())
 			case action == 0:
 				n.logoutUser(0, user)
 			case action == 1:
@@ -160,7 +162,7 @@ func TestBrowseUsersAgreesWithTheSessions(t *testing.T) {
 			for _, prefix := range []string{"", "an", "ann@", "#7", "é", "x"} {
 				want := map[string]int{}
 				for _, name := range users {
-					if ids := n.browse(Filter{User: name}, 0); len(ids) > 0 && strings.HasPrefix(name, prefix) {
+					if ids := n.browse(browse.Filter{User: name}, 0); len(ids) > 0 && strings.HasPrefix(name, prefix) {
 						want[name] = len(ids)
 					}
 				}
@@ -191,7 +193,7 @@ func TestBrowseUsersOnASlowOrFailingStore(t *testing.T) {
 			t.Errorf("Browse() has %d users, want %d", len(got), users)
 		}
 		failure = store.ErrUnavailable
-		if page, err := n.all[1].Users().Browse(t.Context(), "", pager.Paging{}); !errors.Is(err, failure) {
+		if page, err := browse.Of(n.all[1].Scope).Users(t.Context(), "", pager.Paging{}); !errors.Is(err, failure) {
 			t.Errorf("Browse() = %v, %v, want the store's error", page, err)
 		}
 	})

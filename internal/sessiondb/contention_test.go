@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/sessiondb/users"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"
 	"klatch/store"
@@ -89,7 +90,7 @@ func TestLoginsOfOneUserAllSucceed(t *testing.T) {
 		before, after int // Ann's sessions
 		request       func(context.Context, *Manager) error
 	}{
-		{"DefaultLimit", defaultMaxSessions, defaultMaxSessions, defaultMaxSessions, createAsAnn},
+		{"DefaultLimit", users.DefaultLimit, users.DefaultLimit, users.DefaultLimit, createAsAnn},
 		{"SmallLimit", 3, 3, 3, createAsAnn},
 		{"Rotation", 50, 50, 50, rotateWith(Login{User: "ann"})},
 		{"LogoutOthers", 50, 5, 1, rotateWith(Login{User: "ann", LogoutOthers: true})},
@@ -157,11 +158,11 @@ func TestLoginsOfOneUserStarveNoOtherRequest(t *testing.T) {
 			if _, err := m.Delete(ctx, s.ID()); err != nil {
 				return err
 			}
-			_, err := m.Users().Devices(ctx, "ann")
+			_, err := users.Of(m.Scope).Devices(ctx, "ann")
 			return err
 		},
 		"PasswordChange": func(ctx context.Context, m *Manager, s *Session) error {
-			if _, err := m.Users().LogoutUserFor(ctx, "ann", s.Proof()); err != nil {
+			if _, err := users.Of(m.Scope).LogoutUserFor(ctx, "ann", s.Proof()); err != nil {
 				return err
 			}
 			_, err := m.Rotate(ctx, s, Login{User: "ann"})
@@ -217,7 +218,7 @@ func TestLoginAtLimitWithUnnoticedEnd(t *testing.T) {
 		configure := func(o *Options) { o.MaxSessions, o.OverLimit = test.limit, test.overLimit }
 		onVirtualTime(t, configure, func(t *testing.T, n *nodes) {
 			ids := n.giveAnn(test.limit)
-			if err := n.store.Delete(t.Context(), n.all[0].key(ids[test.ended]), store.Any); err != nil {
+			if err := n.store.Delete(t.Context(), n.all[0].Key(ids[test.ended]), store.Any); err != nil {
 				t.Fatal(err)
 			}
 			n.login(1, "ann", "")

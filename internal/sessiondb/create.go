@@ -5,11 +5,11 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/base64"
-	"encoding/binary"
 	"errors"
-	"fmt"
 
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/sessiondb/table"
+	"klatch/internal/sessiondb/users"
 	"klatch/store"
 )
 
@@ -29,10 +29,11 @@ func (m *Manager) Create(ctx context.Context, draft Draft) (*Session, error) {
 // Start returns a new, unsaved session, which the first Commit creates in the store. It returns ErrInvalid if the draft
 // is invalid.
 func (m *Manager) Start(draft Draft) (*Session, error) {
-	if err := cmp.Or(rules.CheckTimeouts(draft.Idle, draft.Absolute), checkUser(draft.User, draft.Label)); err != nil {
+	err := cmp.Or(rules.CheckTimeouts(draft.Idle, draft.Absolute), users.CheckName(draft.User, draft.Label))
+	if err != nil {
 		return nil, err
 	}
-	s := &Session{view: m.rules().Start(&draft, m.chooseSecret(draft.Secret), newNonce())}
+	s := &Session{view: m.Rules().Start(&draft, m.chooseSecret(draft.Secret), table.NewNonce())}
 	if draft.FirstVisit {
 		s.view.Record.FirstIdle = m.firstIdleIfScarce()
 	}
@@ -49,7 +50,7 @@ func (m *Manager) chooseSecret(supplied Secret) Secret {
 	}
 	for draws := 1; ; draws++ {
 		secret := m.opts.NewSecret()
-		if draws == maxDraws || !errors.Is(m.opts.Writable(m.key(secret.ID())), store.ErrPartial) {
+		if draws == maxDraws || !errors.Is(m.opts.Writable(m.Key(secret.ID())), store.ErrPartial) {
 			return secret
 		}
 	}
@@ -64,28 +65,9 @@ func (m *Manager) saveNew(ctx context.Context, s *Session, draft *Draft, req Req
 	return err
 }
 
-func checkUser(name, label string) error {
-	if len(name) > maxUserBytes {
-		return fmt.Errorf("%w: user name is %d bytes, limit is %d", rules.ErrInvalid, len(name), maxUserBytes)
-	}
-	if name == "." || name == ".." || name == "/" { // http.ServeMux takes even an escaped "/" for a trailing slash
-		return fmt.Errorf("%w: user name %q cannot appear in a URL path", rules.ErrInvalid, name)
-	}
-	if len(label) > maxLabelBytes {
-		return fmt.Errorf("%w: label is %d bytes, limit is %d", rules.ErrInvalid, len(label), maxLabelBytes)
-	}
-	return nil
-}
-
 // newSecret returns a random secret.
 func newSecret() Secret {
 	var raw [rules.IDBytes]byte
 	rand.Read(raw[:]) // never fails
 	return Secret(base64.RawURLEncoding.EncodeToString(raw[:]))
-}
-
-func newNonce() uint64 {
-	var raw [8]byte
-	rand.Read(raw[:]) // never fails
-	return binary.BigEndian.Uint64(raw[:])
 }

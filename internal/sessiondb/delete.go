@@ -7,14 +7,11 @@ import (
 
 	"klatch/internal/record"
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/sessiondb/table"
 	"klatch/internal/storage/monitor"
 	"klatch/proto"
 	"klatch/store"
 )
-
-// ForLogout returns the context for the reads that precede a logout, so that no other traffic can shed them. The
-// methods that end sessions use it by themselves.
-func ForLogout(ctx context.Context) context.Context { return monitor.WithLane(ctx, monitor.LogoutLane) }
 
 // Delete destroys a session on all nodes, without waiting for its lock. Deleting a nonexistent session is not an error.
 // If the ID has already been rotated, Delete ends only its grace period.
@@ -38,7 +35,7 @@ type Deleted struct {
 
 // DeleteWith is like Delete, with options.
 func (m *Manager) DeleteWith(ctx context.Context, id string, opts rules.DeleteOptions) (Deleted, error) {
-	deleted, err := m.delete(ctx, id, rules.Deletion{DeleteOptions: opts, Began: m.Begin(m.Now())})
+	deleted, err := m.delete(ctx, id, rules.Deletion{DeleteOptions: opts, Began: m.Sessions.Begin(m.Now())})
 	if opts.IfMatch == 0 && !opts.Handled && errors.Is(err, rules.ErrNotFound) {
 		err = nil
 	}
@@ -50,24 +47,24 @@ func (m *Manager) delete(ctx context.Context, id string, d rules.Deletion) (Dele
 	if !rules.ValidID(id) {
 		return Deleted{}, rules.ErrNotFound
 	}
-	ctx, cancel := record.Detach(ForLogout(ctx))
+	ctx, cancel := record.Detach(monitor.ForLogout(ctx))
 	defer cancel()
-	barrier := store.NewBarrier(m.records.Store)
-	p, _, err := m.sessions.run(ctx,
+	barrier := store.NewBarrier(m.Records.Store)
+	p, _, err := m.Sessions.Run(ctx,
 		func(level Level) (rules.Fetched, error) {
-			read, err := m.readChain(ctx, id, "", level)
+			read, err := m.ReadChain(ctx, id, "", level)
 			if err != nil {
 				return read, err
 			}
 			return read, m.endTokenBeforeDelete(ctx, read, d)
 		},
-		func(read rules.Fetched) (rules.Plan, error) { return m.rules().Delete(read, d) })
+		func(read rules.Fetched) (rules.Plan, error) { return m.Rules().Delete(read, d) })
 
-	target := entryOf(p.Unchanged)
+	target := table.EntryOf(p.Unchanged)
 	if len(p.Sessions) > 0 {
-		target = entryOf(p.Sessions[0].Base)
+		target = table.EntryOf(p.Sessions[0].Base)
 	} else if target == nil { // the record is missing or unreadable
-		target = &storedRevision{Value: rules.NewRevision(m.key(id), &proto.Session{}), CAS: store.Any}
+		target = &table.Entry{Value: rules.NewRevision(m.Key(id), &proto.Session{}), CAS: store.Any}
 	}
 	switch {
 	case err == nil && p.Repeated:
@@ -75,18 +72,18 @@ func (m *Manager) delete(ctx context.Context, id string, d rules.Deletion) (Dele
 	case errors.Is(err, store.ErrNoSpace), errors.Is(err, rules.ErrCorrupt):
 		p.Intact = false
 		if d.IfMatch == 0 || target.CAS != store.Any {
-			err = m.sessions.erase(ctx, target, proto.Destroyed)
+			err = m.Sessions.Erase(ctx, target, proto.Destroyed)
 		}
 		// Package store/intent reads a record before a conditional delete, and a Couchbase bucket that is out of memory
 		// may refuse even that read. An unconditional delete works without it.
 		if errors.Is(err, store.ErrNoSpace) && d.IfMatch == 0 && target.CAS != store.Any {
-			err = m.sessions.erase(ctx, &storedRevision{Value: target.Value, CAS: store.Any}, proto.Destroyed)
+			err = m.Sessions.Erase(ctx, &table.Entry{Value: target.Value, CAS: store.Any}, proto.Destroyed)
 		}
 		if errors.Is(err, store.ErrConflict) && ctx.Err() == nil { // the cache entry was stale, and has been dropped
 			return m.delete(ctx, id, d)
 		}
 		if err == nil {
-			m.sessions.announceEnd(target.Value)
+			m.Sessions.AnnounceEnd(target.Value)
 		}
 	case errors.Is(err, rules.ErrNotFound), errors.Is(err, record.ErrApplied):
 		// An earlier attempt with an unknown outcome may have done the work.
@@ -98,13 +95,13 @@ func (m *Manager) delete(ctx context.Context, id string, d rules.Deletion) (Dele
 	if d.Handled && !target.Value.IsLive() { // the ID had already ended, so this caller has not ended the session
 		err = rules.ErrNotFound
 	}
-	gone := proto.Invalidate{Key: target.Value.Key, Version: m.records.Clock.Read(m.Now()), Dead: true}
+	gone := proto.Invalidate{Key: target.Value.Key, Version: m.Records.Clock.Read(m.Now()), Dead: true}
 	// An unconditional write may have replaced a revision with a higher version than the tombstone's, which this node
 	// would otherwise keep in its cache.
-	m.sessions.table.Invalidate(gone)
-	deleted := Deleted{Unconfirmed: m.records.Confirm(ctx, gone), Receipt: p.Receipt}
+	m.Sessions.Handle.Invalidate(gone)
+	deleted := Deleted{Unconfirmed: m.Records.Confirm(ctx, gone), Receipt: p.Receipt}
 	if len(p.Sessions) > 0 && target.Value.IsLive() {
-		deleted.Last = view(target)
+		deleted.Last = View(target)
 		deleted.Intact = p.Intact && err == nil
 	}
 	return deleted, err

@@ -10,7 +10,9 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/record/quota"
+	"klatch/internal/sessiondb/locks"
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/sessiondb/users"
 	"klatch/internal/storage/monitor"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit/fake"
@@ -60,7 +62,7 @@ func TestRepeatedLoginEvictsBeforeItUnlocks(t *testing.T) {
 		m, first := n.all[0], n.create(0, nil)
 		second := n.load(0, first.ID())
 		second.Authenticate(first.Token().Secret)
-		token, _, err := m.Locker().AcquireForClient(t.Context(), first.ID(), LeaseOptions{})
+		token, _, err := m.AcquireForClient(t.Context(), first.ID(), locks.Options{})
 		n.succeed(nil, err)
 		login := Login{User: "ann", Request: Request{Lease: token}}
 		n.succeed(m.Rotate(t.Context(), first, login))
@@ -85,7 +87,7 @@ func TestLogoutUserIsNotStarved(t *testing.T) {
 			}
 			return op.Apply()
 		})
-		n.succeed(n.all[1].Users().LogoutUser(t.Context(), "ann"))
+		n.succeed(users.Of(n.all[1].Scope).LogoutUser(t.Context(), "ann"))
 		n.expectGone(0, stolen.ID())
 	})
 }
@@ -94,17 +96,17 @@ func TestLogoutsThatKeepTheSessionPassQuotaAndSizeLimit(t *testing.T) {
 	for _, login := range []Login{{LogoutOthers: true}, {Unbind: true}} {
 		onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 			m := n.all[0]
-			m.records.Quotas = quota.New(quota.Options{Store: n.store, Problems: health.New(zap.NewNop())})
-			defer m.records.Quotas.Close()
+			m.Records.Quotas = quota.New(quota.Options{Store: n.store, Problems: health.New(zap.NewNop())})
+			defer m.Records.Quotas.Close()
 			anonymous := n.create(0, nil)
 			s := n.create(0, nil)
 			n.succeed(m.Rotate(t.Context(), s, Login{User: "ann"}))
 
-			m.records.Quotas.SetLimits(m.tenant, m.tenant, quota.Limits{Sessions: 1})
+			m.Records.Quotas.SetLimits(m.Tenant, m.Tenant, quota.Limits{Sessions: 1})
 			if _, err := m.Rotate(t.Context(), anonymous, login); !errors.Is(err, store.ErrOverQuota) {
 				t.Errorf("Rotate() without a user to log out = %v, want ErrOverQuota", err)
 			}
-			m.settings.MaxBytes = 1
+			m.Settings.MaxBytes = 1
 			n.succeed(m.Rotate(t.Context(), s, login))
 		})
 	}
@@ -113,14 +115,14 @@ func TestLogoutsThatKeepTheSessionPassQuotaAndSizeLimit(t *testing.T) {
 func TestLogoutsThatKeepTheSessionCannotFillTheStore(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		m := n.all[0]
-		m.records.Quotas = quota.New(quota.Options{Store: n.store, Problems: health.New(zap.NewNop())})
-		defer m.records.Quotas.Close()
+		m.Records.Quotas = quota.New(quota.Options{Store: n.store, Problems: health.New(zap.NewNop())})
+		defer m.Records.Quotas.Close()
 		const size = 1000
 		s := n.create(0, map[string]string{"cart": strings.Repeat("x", size)})
 		n.succeed(m.Rotate(t.Context(), s, Login{User: "ann"}))
-		m.records.Quotas.SetLimits(m.tenant, m.tenant, quota.Limits{Sessions: 1})
+		m.Records.Quotas.SetLimits(m.Tenant, m.Tenant, quota.Limits{Sessions: 1})
 
-		old := m.key(s.ID())
+		old := m.Key(s.ID())
 		n.succeed(m.Rotate(t.Context(), s, Login{LogoutOthers: true}))
 		if left, err := n.store.Get(t.Context(), old); err != nil || len(left.Value) >= size {
 			t.Errorf("the old ID keeps %d bytes, %v, want none of the session's values", len(left.Value), err)

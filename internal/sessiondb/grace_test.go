@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/sessiondb/locks"
 	"klatch/internal/sessiondb/rules"
 )
 
@@ -32,12 +33,12 @@ func TestRotateKeepsChangesOfWaitingClients(t *testing.T) {
 			})
 		}
 		time.Sleep(time.Second)
-		if _, err := n.all[0].Rotate(t.Context(), login.Session(), Login{User: "ann"}); err != nil {
+		if _, err := n.all[0].Rotate(t.Context(), login.Session, Login{User: "ann"}); err != nil {
 			t.Fatal(err)
 		}
 		n.release(login)
 		running.Wait()
-		if got := n.value(login.Session().ID(), "n"); got != strconv.Itoa(clients) {
+		if got := n.value(login.Session.ID(), "n"); got != strconv.Itoa(clients) {
 			t.Errorf("n = %s, want %d", got, clients)
 		}
 	})
@@ -80,7 +81,7 @@ func TestClientReleasesLockAfterRepeatedLogin(t *testing.T) {
 		m := n.all[0]
 		holder := n.create(0, nil)
 		old := holder.ID()
-		token, _, err := m.Locker().AcquireForClient(t.Context(), old, LeaseOptions{})
+		token, _, err := m.AcquireForClient(t.Context(), old, locks.Options{})
 		n.succeed(nil, err)
 		n.succeed(m.Rotate(t.Context(), holder, Login{User: "ann", Request: Request{Lease: token}}))
 		n.succeed(m.Rotate(t.Context(), n.loadLate(0, old), Login{User: "ann"}))

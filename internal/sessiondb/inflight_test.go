@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/sessiondb/locks"
 	"klatch/internal/sessiondb/rules"
 )
 
@@ -12,7 +13,7 @@ import (
 func TestLeaseKeepsSessionAlive(t *testing.T) {
 	for _, passive := range []bool{false, true} {
 		onVirtualTime(t, func(o *Options) { o.Idle = 5 * time.Second }, func(t *testing.T, n *nodes) {
-			l, err := n.all[0].Locker().Acquire(t.Context(), n.create(0, nil).ID(), LeaseOptions{Passive: passive})
+			l, err := n.all[0].Acquire(t.Context(), n.create(0, nil).ID(), locks.Options{Passive: passive})
 			if err != nil {
 				t.Fatal(err)
 			}

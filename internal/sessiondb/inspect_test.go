@@ -7,6 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/sessiondb/browse"
+	"klatch/internal/sessiondb/table"
+	"klatch/internal/sessiondb/users"
 	"klatch/store"
 )
 
@@ -19,11 +22,11 @@ func TestListVisitsLiveSessions(t *testing.T) {
 		if _, err := m.Create(t.Context(), Draft{User: "revoked"}); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := m.Users().LogoutUser(t.Context(), "revoked"); err != nil {
+		if _, err := users.Of(m.Scope).LogoutUser(t.Context(), "revoked"); err != nil {
 			t.Fatal(err)
 		}
 		corrupt := n.create(0, nil)
-		_, err := n.store.Put(t.Context(), m.key(corrupt.ID()), []byte("not a record"),
+		_, err := n.store.Put(t.Context(), m.Key(corrupt.ID()), []byte("not a record"),
 			store.PutOptions{TTL: time.Hour})
 		if err != nil {
 			t.Fatal(err)
@@ -32,7 +35,7 @@ func TestListVisitsLiveSessions(t *testing.T) {
 		time.Sleep(time.Second)
 
 		var got []string
-		if err := m.List(t.Context(), func(s *Session) error {
+		if err := list(t.Context(), m, func(s *Session) error {
 			got = append(got, s.ID())
 			return nil
 		}); err != nil {
@@ -50,8 +53,12 @@ func TestListUnsupportedWithoutLister(t *testing.T) {
 	onVirtualTime(t, func(o *Options) {
 		o.Records.Store = struct{ store.Store }{o.Records.Store}
 	}, func(t *testing.T, n *nodes) {
-		if err := n.all[0].List(context.Background(), nil); !errors.Is(err, errors.ErrUnsupported) {
+		if err := browse.Of(n.all[0].Scope).List(context.Background(), nil); !errors.Is(err, errors.ErrUnsupported) {
 			t.Errorf("error %v, want errors.ErrUnsupported", err)
 		}
 	})
+}
+
+func list(ctx context.Context, m *Manager, visit func(*Session) error) error {
+	return browse.Of(m.Scope).List(ctx, func(entry *table.Entry) error { return visit(View(entry)) })
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/locks"
 	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
@@ -34,7 +35,7 @@ func forgeries(key proto.Key) (items []proto.Notification) {
 func (n *nodes) forge(key proto.Key) {
 	for _, item := range forgeries(key) {
 		for _, m := range n.all {
-			m.records.Apply(rogue, item)
+			m.Records.Apply(rogue, item)
 		}
 	}
 }
@@ -42,7 +43,7 @@ func (n *nodes) forge(key proto.Key) {
 func TestApplyForgedMessagesOnlyCostReads(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		created := n.create(0, map[string]string{"x": "1"})
-		key := n.all[0].key(created.ID())
+		key := n.all[0].Key(created.ID())
 		puts := n.store.Succeeded(fake.Put)
 		for _, about := range []proto.Key{
 			key, {},
@@ -75,9 +76,9 @@ func TestTouchIgnoresForgedMessages(t *testing.T) {
 		id := n.create(0, map[string]string{"x": "1"}).ID()
 		for range 60 {
 			time.Sleep(time.Minute)
-			n.forge(n.all[0].key(id))
+			n.forge(n.all[0].Key(id))
 			n.load(1, id)
-			n.all[1].records.Apply(rogue, proto.Touched{Key: n.all[0].key(id), Version: proto.MaxVersion})
+			n.all[1].Records.Apply(rogue, proto.Touched{Key: n.all[0].Key(id), Version: proto.MaxVersion})
 		}
 		if _, err := n.all[2].Load(t.Context(), id, LoadOptions{Level: record.Latest}); err != nil {
 			t.Error(err)
@@ -89,11 +90,11 @@ func TestTouchIgnoresForgedMessages(t *testing.T) {
 func TestApplyForgedMessageFreesNoLease(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "1"}).ID()
-		key := n.all[0].key(id)
+		key := n.all[0].Key(id)
 		held := n.acquire(0, id)
 		for range 10 {
 			n.forge(key)
-			_, err := n.all[1].Locker().Acquire(t.Context(), id, LeaseOptions{Wait: -1})
+			_, err := n.all[1].Acquire(t.Context(), id, locks.Options{Wait: -1})
 			if !errors.Is(err, rules.ErrLocked) {
 				t.Fatalf("error %v, want ErrLocked", err)
 			}
@@ -110,12 +111,12 @@ func TestLeasePassesOnlyToRequester(t *testing.T) {
 		id := n.create(0, map[string]string{"x": "1"}).ID()
 		n.release(n.acquire(0, id)) // the node keeps the lease
 		for i := range 100 {
-			n.all[0].records.Apply(rogue,
+			n.all[0].Records.Apply(rogue,
 				proto.Waiting{Key: proto.NewKey(fmt.Sprint("t", i), proto.KindSession, id), Holder: "n1"})
 		}
-		n.all[0].records.Apply(rogue, proto.Waiting{Key: n.all[0].key(id), Holder: "n1"})
+		n.all[0].Records.Apply(rogue, proto.Waiting{Key: n.all[0].Key(id), Holder: "n1"})
 		time.Sleep(time.Second)
-		stored, err := n.store.Get(t.Context(), n.all[0].key(id))
+		stored, err := n.store.Get(t.Context(), n.all[0].Key(id))
 		if err != nil {
 			t.Fatal(err)
 		}

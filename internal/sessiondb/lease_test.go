@@ -12,22 +12,23 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/locks"
 	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 )
 
-func (n *nodes) acquire(node int, id string) *Lease {
+func (n *nodes) acquire(node int, id string) *Locked {
 	n.t.Helper()
-	l, err := n.all[node].Locker().Acquire(n.t.Context(), id, LeaseOptions{})
+	l, err := n.all[node].Acquire(n.t.Context(), id, locks.Options{})
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	n.authenticate(l.Session())
+	n.authenticate(l.Session)
 	return l
 }
 
-func (n *nodes) release(l *Lease) {
+func (n *nodes) release(l *Locked) {
 	n.t.Helper()
 	if err := l.Release(n.t.Context()); err != nil {
 		n.t.Error(err)
@@ -35,9 +36,9 @@ func (n *nodes) release(l *Lease) {
 }
 
 // commit saves the session of a lease and releases the lease.
-func (n *nodes) commit(l *Lease, name, value string) error {
-	l.Session().Set(name, Bytes([]byte(value)))
-	return n.all[l.locker.records.Writer-1].Commit(n.t.Context(), l.Session(), Request{Release: true})
+func (n *nodes) commit(l *Locked, name, value string) error {
+	l.Session.Set(name, Bytes([]byte(value)))
+	return n.all[l.Session.Lease().Writer-1].Commit(n.t.Context(), l.Session, Request{Release: true})
 }
 
 func (n *nodes) value(id, name string) string {
@@ -65,7 +66,7 @@ func TestLeaseSerializesIncrements(t *testing.T) {
 				for i := range increments {
 					writers.Go(func() {
 						l := n.acquire(i%3, id)
-						v, _ := l.Session().Get("n")
+						v, _ := l.Session.Get("n")
 						count, _ := strconv.Atoi(string(v.Data))
 						time.Sleep(time.Millisecond) // simulate work
 						if err := n.commit(l, "n", strconv.Itoa(count+1)); err != nil {
@@ -89,7 +90,7 @@ func TestLeaseSerializesIncrements(t *testing.T) {
 func TestLeaseFencesLateHolder(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
-		token, _, err := n.all[0].Locker().AcquireForClient(t.Context(), id, LeaseOptions{TTL: time.Second})
+		token, _, err := n.all[0].AcquireForClient(t.Context(), id, locks.Options{TTL: time.Second})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -120,7 +121,7 @@ func TestLeaseFencesLateHolder(t *testing.T) {
 func TestCommitClearsExpiredLease(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
-		token, _, err := n.all[0].Locker().AcquireForClient(t.Context(), id, LeaseOptions{TTL: time.Second})
+		token, _, err := n.all[0].AcquireForClient(t.Context(), id, locks.Options{TTL: time.Second})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -212,9 +213,7 @@ func TestLeaseOfDeadHolderIsTakenOverOnce(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		dead := n.acquire(0, id)
-		dead.mu.Lock()
-		dead.renewal.Stop()
-		dead.mu.Unlock()
+		n.all[0].locks.Close() // stops the renewals
 		begun := time.Now()
 		var holding int
 		var mu sync.Mutex // guards holding
@@ -272,7 +271,7 @@ func TestLoadDoesNotWaitForLease(t *testing.T) {
 			n.load(node, id)
 		}
 		holder := n.acquire(0, id)
-		holder.Session().Set("x", Bytes([]byte("1")))
+		holder.Session.Set("x", Bytes([]byte("1")))
 		reads, writes, begun := n.store.Calls(fake.Get), n.store.Succeeded(fake.Put), time.Now()
 		for i := range 50 {
 			if v, _ := n.load(i%3, id).Get("x"); string(v.Data) != "0" {
@@ -348,11 +347,11 @@ func TestLeaseOwnerCommitsInOneWrite(t *testing.T) {
 		last := n.value(id, "x")
 		begun := time.Now()
 		other := n.acquire(1, id)
-		if v, _ := other.Session().Get("x"); string(v.Data) != last || time.Since(begun) > 0 {
+		if v, _ := other.Session.Get("x"); string(v.Data) != last || time.Since(begun) > 0 {
 			t.Errorf("n2 got x = %s, want %s; waited %s, want 0", v.Data, last, time.Since(begun))
 		}
-		if other.Session().Route() != "n2" {
-			t.Errorf("Route() = %s, want n2", other.Session().Route())
+		if other.Session.Route() != "n2" {
+			t.Errorf("Route() = %s, want n2", other.Session.Route())
 		}
 		n.release(other)
 	})
@@ -415,7 +414,7 @@ func TestLockerBoundsWaiters(t *testing.T) {
 		refused := make(chan error, maxWaiting)
 		for range maxWaiting {
 			go func() {
-				_, err := n.all[0].Locker().Acquire(t.Context(), id, LeaseOptions{})
+				_, err := n.all[0].Acquire(t.Context(), id, locks.Options{})
 				refused <- err
 			}()
 		}
@@ -435,15 +434,15 @@ func TestLockerBoundsWaiters(t *testing.T) {
 func TestClientLeaseWorksOnAnyNode(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
-		token, _, err := n.all[0].Locker().AcquireForClient(t.Context(), id, LeaseOptions{TTL: time.Second})
+		token, _, err := n.all[0].AcquireForClient(t.Context(), id, locks.Options{TTL: time.Second})
 		if err != nil {
 			t.Fatal(err)
 		}
-		next := make(chan *Lease)
+		next := make(chan *Locked)
 		go func() { next <- n.acquire(2, id) }()
 		for i := range 4 {
 			time.Sleep(700 * time.Millisecond)
-			if err := n.all[i%3].Locker().Renew(t.Context(), id, token, LeaseOptions{TTL: time.Second}); err != nil {
+			if err := n.all[i%3].Locker().Renew(t.Context(), id, token, locks.Options{TTL: time.Second}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -468,13 +467,13 @@ func TestLeaseSurvivesAbandonedWait(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Sticky = true }, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		n.release(n.acquire(0, id)) // the node keeps the lease
-		_, err := n.all[1].Locker().Acquire(t.Context(), id, LeaseOptions{Wait: -1})
+		_, err := n.all[1].Acquire(t.Context(), id, locks.Options{Wait: -1})
 		if !errors.Is(err, rules.ErrLocked) {
 			t.Fatal(err)
 		}
 		time.Sleep(2 * rules.OwnLease)
 		l := n.acquire(0, id)
-		next := make(chan *Lease)
+		next := make(chan *Locked)
 		go func() { next <- n.acquire(1, id) }()
 		time.Sleep(100 * time.Millisecond)
 		if err := n.commit(l, "x", "1"); err != nil {

@@ -9,7 +9,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/sessiondb/locks"
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/sessiondb/table"
 	"klatch/internal/testkit/fake"
 	"klatch/store"
 )
@@ -19,7 +21,7 @@ func TestLeaseFailedCommitWakesNextWaiter(t *testing.T) {
 		onVirtualTime(t, func(o *Options) { o.Sticky = sticky }, func(t *testing.T, n *nodes) {
 			id := n.create(0, nil).ID()
 			l := n.acquire(0, id)
-			next := make(chan *Lease)
+			next := make(chan *Locked)
 			go func() { next <- n.acquire(1, id) }()
 			synctest.Wait()
 			if err := n.commit(l, strings.Repeat("n", maxAttributeName+1), "1"); !errors.Is(err, rules.ErrInvalid) {
@@ -52,14 +54,14 @@ func TestLeaseLateWriteIsNotOverwritten(t *testing.T) {
 		})
 		short, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
-		first.Session().Set("x", Bytes([]byte("1")))
-		if err := n.all[0].Commit(short, first.Session(), Request{}); !errors.Is(err, ErrOutcomeUnknown) {
+		first.Session.Set("x", Bytes([]byte("1")))
+		if err := n.all[0].Commit(short, first.Session, Request{}); !errors.Is(err, ErrOutcomeUnknown) {
 			t.Fatal(err)
 		}
 		n.release(first)
 
 		next := n.acquire(0, id)
-		seen, _ := next.Session().Get("x")
+		seen, _ := next.Session.Get("x")
 		applied := <-late == nil
 		if err := n.commit(next, "x", "2"); err != nil {
 			t.Fatal(err)
@@ -88,7 +90,7 @@ func TestAcquireDoesNotReuseLostLease(t *testing.T) {
 		if took := time.Since(begun); took != rules.OwnLease {
 			t.Errorf("lease taken over after %s, want %s", took, rules.OwnLease)
 		}
-		_, err := n.all[0].Locker().Acquire(t.Context(), id, LeaseOptions{Wait: -1})
+		_, err := n.all[0].Acquire(t.Context(), id, locks.Options{Wait: -1})
 		if !errors.Is(err, rules.ErrLocked) {
 			t.Errorf("Acquire() after the takeover = %v, want ErrLocked", err)
 		}
@@ -130,7 +132,7 @@ func TestAcquireFailsPromptlyAfterDelete(t *testing.T) {
 		for node := 1; node < 3; node++ {
 			go func() {
 				begun := time.Now()
-				_, err := n.all[node].Locker().Acquire(t.Context(), id, LeaseOptions{})
+				_, err := n.all[node].Acquire(t.Context(), id, locks.Options{})
 				if !errors.Is(err, rules.ErrGone) {
 					t.Error(err)
 				}
@@ -154,12 +156,12 @@ func TestLeaseIsRenewedWhileAllPoolsAreFull(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		m, id := n.all[0], n.create(0, nil).ID()
 		lease := n.acquire(0, id)
-		for _, p := range []*pool{m.sessions.touches.writers, m.sessions.cleanups, m.locks.handOffs} {
+		for _, p := range []*table.Pool{m.Sessions.Touches.Writers, m.Sessions.Cleanups, m.locks.HandOffs} {
 			for range poolSize {
-				p.try(time.Minute, func(ctx context.Context) { <-ctx.Done() })
+				p.Try(time.Minute, func(ctx context.Context) { <-ctx.Done() })
 			}
 		}
-		_, err := n.all[1].Locker().Acquire(t.Context(), id, LeaseOptions{Wait: 5 * rules.OwnLease})
+		_, err := n.all[1].Acquire(t.Context(), id, locks.Options{Wait: 5 * rules.OwnLease})
 		if !errors.Is(err, rules.ErrLocked) {
 			t.Errorf("Acquire() on another node = %v, want ErrLocked", err)
 		}

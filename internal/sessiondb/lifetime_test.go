@@ -151,13 +151,13 @@ func TestExpiryDeletesRecord(t *testing.T) {
 		s := n.create(0, nil)
 		time.Sleep(2 * time.Second) // expired, but still in the store
 		n.expectGone(1, s.ID())
-		sessions := n.all[1].sessions
-		if entry, err := sessions.table.Get(t.Context(), n.all[0].key(s.ID()), sessions.want(Latest)); err != nil ||
+		sessions := n.all[1].Sessions
+		if entry, err := sessions.Handle.Get(t.Context(), n.all[0].Key(s.ID()), sessions.Want(Latest)); err != nil ||
 			!entry.Value.IsTombstone() {
 			t.Errorf("got the error %v, or the session, want a tombstone", err)
 		}
 		time.Sleep(rules.TTLSlack)
-		if _, err := n.store.Store.Get(t.Context(), n.all[0].key(s.ID())); err == nil {
+		if _, err := n.store.Store.Get(t.Context(), n.all[0].Key(s.ID())); err == nil {
 			t.Error("the expired record is still in the store")
 		}
 	})
@@ -235,7 +235,7 @@ func TestExpiryPublishesEventWithoutRead(t *testing.T) {
 		time.Sleep(12 * time.Second)
 		mu.Lock()
 		defer mu.Unlock()
-		want := proto.Event{Key: n.all[0].key(s.ID()), Cause: proto.Expired, Previous: s.Version(), User: "ann"}
+		want := proto.Event{Key: n.all[0].Key(s.ID()), Cause: proto.Expired, Previous: s.Version(), User: "ann"}
 		if len(events) != 1 || !reflect.DeepEqual(events[0], want) {
 			t.Errorf("got events %v, want %v", events, want)
 		}

@@ -13,6 +13,7 @@ import (
 	"klatch/internal/budget"
 	"klatch/internal/record"
 	"klatch/internal/record/quota"
+	"klatch/internal/sessiondb/listeners"
 	"klatch/internal/sessiondb/rules"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit/fake"
@@ -23,9 +24,9 @@ import (
 // limit gives the first node a quota for sessions. The caller must close its meter.
 func (n *nodes) limit(bytes int64) *health.Problems {
 	m, problems := n.all[0], health.New(zap.NewNop())
-	m.records.Quotas = quota.New(quota.Options{Store: n.store, Class: m.records.Class, Problems: problems})
-	m.records.Quotas.SetTrimmer(m.trim)
-	m.records.Quotas.SetLimits(proto.DefaultTenant, "default", quota.Limits{Sessions: bytes})
+	m.Records.Quotas = quota.New(quota.Options{Store: n.store, Class: m.Records.Class, Problems: problems})
+	m.Records.Quotas.SetTrimmer(listeners.Trimmer(m.Sessions))
+	m.Records.Quotas.SetLimits(proto.DefaultTenant, "default", quota.Limits{Sessions: bytes})
 	return problems
 }
 
@@ -47,7 +48,7 @@ func TestListenerWithoutConsumerLosesTheOldest(t *testing.T) {
 	for _, end := range []string{"logout", "expiry", "expiry without a timer"} {
 		onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 			m, problems := n.all[0], n.limit(limit)
-			defer m.records.Quotas.Close()
+			defer m.Records.Quotas.Close()
 			if end == "expiry without a timer" {
 				stopBackground(m)
 			}
@@ -81,7 +82,7 @@ func TestRevokedSessionsStayWithinTheQuota(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		m := n.all[0]
 		n.limit(limit)
-		defer m.records.Quotas.Close()
+		defer m.Records.Quotas.Close()
 		for range 30 {
 			n.succeed(m.Create(t.Context(), Draft{User: "ann", Attributes: withStep(strings.Repeat("x", 400_000))}))
 			n.logoutUser(0, "ann")
@@ -95,7 +96,7 @@ func TestRevokedSessionsDoNotDisplaceNotices(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		m := n.all[0]
 		n.limit(1 << 20)
-		defer m.records.Quotas.Close()
+		defer m.Records.Quotas.Close()
 		s := n.createListened(Draft{})
 		n.succeed(m.Delete(t.Context(), s.ID()))
 		for range 4 {
@@ -125,7 +126,7 @@ func TestOneSessionDoesNotFillTheQueue(t *testing.T) {
 					repeat(n, s, i)
 				}
 				time.Sleep(2 * rules.TTLSlack)
-				n.succeed(n.all[0].trim(t.Context(), quota.Trim{Tenant: proto.DefaultTenant, Class: quota.Notices}))
+				n.succeed(listeners.Trimmer(n.all[0].Sessions)(t.Context(), quota.Trim{Tenant: proto.DefaultTenant, Class: quota.Notices}))
 				n.expectStored(proto.KindNotice, 1000)
 			})
 		})
@@ -165,12 +166,12 @@ func TestConcurrentClaimsStayWithinTheMemoryBudget(t *testing.T) {
 		var consumers sync.WaitGroup
 		for i := range 100 {
 			consumers.Go(func() {
-				opts := ClaimOptions{Memory: &budget.Reservation{Budget: buffers}}
+				opts := listeners.ClaimOptions{Memory: &budget.Reservation{Budget: buffers}}
 				if i < 3 {
 					opts.Sessions = ids
 				}
 				for end := time.Now().Add(claimTimeout); received.Load() < sessions && time.Now().Before(end); {
-					claims, _, _ := m.Listeners().Claim(t.Context(), "shop", opts)
+					claims, _, _ := listeners.Of(m.Scope).Claim(t.Context(), "shop", opts)
 					received.Add(int64(len(claims)))
 					hold("responses", &responding, int64(len(claims)), time.Second)
 					opts.Memory.Release()
@@ -195,7 +196,7 @@ func TestLargeTombstoneCountsAgainstTheMemoryBudget(t *testing.T) {
 		}
 		var held budget.Reservation
 		defer held.Release()
-		n.succeed(nil, m.records.Reserve(t.Context(), &held, m.key(id)))
+		n.succeed(nil, m.Records.Reserve(t.Context(), &held, m.Key(id)))
 		if held.Bytes() < size {
 			t.Errorf("reserved %d bytes for the next read, want at least %d", held.Bytes(), size)
 		}

@@ -10,7 +10,10 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/sessiondb/listeners"
+	"klatch/internal/sessiondb/logoutall"
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/sessiondb/users"
 	"klatch/internal/storage/monitor"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"
@@ -36,9 +39,9 @@ func (n *nodes) createListened(draft Draft) *Session {
 }
 
 // claim returns all due sessions of the listener "shop".
-func (n *nodes) claim(node int) (all []Claim) {
+func (n *nodes) claim(node int) (all []listeners.Claim) {
 	for {
-		claims, more, err := n.all[node].Listeners().Claim(n.t.Context(), "shop", ClaimOptions{})
+		claims, more, err := listeners.Of(n.all[node].Scope).Claim(n.t.Context(), "shop", listeners.ClaimOptions{})
 		if err != nil {
 			n.t.Error(err)
 		}
@@ -51,7 +54,7 @@ func (n *nodes) claim(node int) (all []Claim) {
 
 // consume runs two consumers at once. It returns the attribute "step" of the sessions that they receive, by ID.
 func (n *nodes) consume() map[string]string {
-	var claims [2][]Claim
+	var claims [2][]listeners.Claim
 	var consumers sync.WaitGroup
 	for i := range claims {
 		consumers.Go(func() { claims[i] = n.claim(i + 1) })
@@ -59,12 +62,12 @@ func (n *nodes) consume() map[string]string {
 	consumers.Wait()
 	got := map[string]string{}
 	for _, c := range append(claims[0], claims[1]...) {
-		if _, twice := got[c.Session.ID()]; twice {
-			n.t.Errorf("session %s was delivered twice", c.Session.ID())
+		if _, twice := got[View(c.Last).ID()]; twice {
+			n.t.Errorf("session %s was delivered twice", View(c.Last).ID())
 		}
-		step, _ := c.Session.Get("step")
-		got[c.Session.ID()] = string(step.Data)
-		n.succeed(nil, n.all[1].Listeners().Acknowledge(n.t.Context(), "shop", c.Receipt))
+		step, _ := View(c.Last).Get("step")
+		got[View(c.Last).ID()] = string(step.Data)
+		n.succeed(nil, listeners.Of(n.all[1].Scope).Acknowledge(n.t.Context(), "shop", c.Receipt))
 	}
 	return got
 }
@@ -90,7 +93,7 @@ func TestListenerReceivesEachEndOnce(t *testing.T) {
 				}
 			}
 			if seed%2 == 0 {
-				m.sessions.deadlines.Close() // as if the node crashed after each write
+				m.Sessions.Deadlines.Close() // as if the node crashed after each write
 			}
 			s := n.createListened(Draft{User: "ann", Idle: 5 * time.Minute, Absolute: rules.Never})
 			var step string
@@ -117,10 +120,10 @@ func TestListenerReceivesEachEndOnce(t *testing.T) {
 			case 2:
 				n.succeed(m.Rotate(ctx, s, Login{User: "bob"}))
 			case 3:
-				n.succeed(m.LogoutAll(ctx))
+				n.succeed(logoutall.Of(m.Scope).LogoutAll(ctx))
 				time.Sleep(time.Second)
 			case 4: // a password change
-				n.succeed(m.Users().LogoutUserFor(ctx, "ann", s.Proof()))
+				n.succeed(users.Of(m.Scope).LogoutUserFor(ctx, "ann", s.Proof()))
 				time.Sleep(time.Second)
 				n.succeed(m.Rotate(ctx, s, Login{User: "ann", LogoutOthers: true}))
 				expect("after the revocation", want)
@@ -142,7 +145,7 @@ func TestListenerReceivesEachEndOnce(t *testing.T) {
 func TestListenerRedeliversUntilAcknowledged(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		const sessions = 3 * maxClaims
-		n.all[0].sessions.deadlines.Close()
+		n.all[0].Sessions.Deadlines.Close()
 		for range sessions {
 			n.createListened(Draft{Idle: time.Minute})
 		}
@@ -204,8 +207,8 @@ func (n *nodes) onQueue(fault fake.Fault) {
 
 // stopBackground leaves a node only the work of its requests, as if it crashed after each.
 func stopBackground(m *Manager) {
-	m.sessions.deadlines.Close()
-	m.sessions.cleanups.Close()
+	m.Sessions.Deadlines.Close()
+	m.Sessions.Cleanups.Close()
 }
 
 func TestListenerReceivesSessionOnceAfterChangeOfUserInPlace(t *testing.T) {
@@ -359,7 +362,7 @@ func (n *nodes) visitRandomly(visitor string) bool {
 		case 0:
 			_, _ = m.DeleteWith(ctx, s.ID(), rules.DeleteOptions{Handled: rand.IntN(2) == 0})
 		case 1:
-			_, _ = m.Users().LogoutUser(ctx, visitor)
+			_, _ = users.Of(m.Scope).LogoutUser(ctx, visitor)
 		case 2, 3:
 			_, _ = m.Rotate(ctx, s, Login{User: visitor})
 		default:
@@ -385,18 +388,18 @@ func (d *deliveries) receive(t *testing.T, id, visitor string) {
 	}
 }
 
-// poll makes one call of Claim, and loses a quarter of the results.
+// poll makes one call of listeners.Claim, and loses a quarter of the results.
 func (d *deliveries) poll(t *testing.T, m *Manager) {
-	claims, _, _ := m.Listeners().Claim(t.Context(), "shop", ClaimOptions{})
+	claims, _, _ := listeners.Of(m.Scope).Claim(t.Context(), "shop", listeners.ClaimOptions{})
 	for _, c := range claims {
-		visitor, _ := c.Session.Get("step")
-		d.receive(t, c.Session.ID(), string(visitor.Data))
+		visitor, _ := View(c.Last).Get("step")
+		d.receive(t, View(c.Last).ID(), string(visitor.Data))
 		if rand.IntN(4) == 0 {
 			continue
 		}
 		d.handled.Store(string(visitor.Data), nil)
-		if m.Listeners().Acknowledge(t.Context(), "shop", c.Receipt) == nil {
-			d.acknowledged.Store(c.Session.ID(), nil)
+		if listeners.Of(m.Scope).Acknowledge(t.Context(), "shop", c.Receipt) == nil {
+			d.acknowledged.Store(View(c.Last).ID(), nil)
 		}
 	}
 }
@@ -411,9 +414,9 @@ func TestClaimGoesThroughTheCircuitBreaker(t *testing.T) {
 		})
 		observed := monitor.New(monitor.Options{Store: n.store, Probe: proto.NodeKey("t", "probe")})
 		defer observed.Close()
-		n.all[0].records.Store = observed
+		n.all[0].Records.Store = observed
 		time.Sleep(10 * time.Second)
-		_, _, err := n.all[0].Listeners().Claim(t.Context(), "shop", ClaimOptions{})
+		_, _, err := listeners.Of(n.all[0].Scope).Claim(t.Context(), "shop", listeners.ClaimOptions{})
 		if !errors.Is(err, store.ErrUnavailable) {
 			t.Errorf("Claim() = %v, want ErrUnavailable", err)
 		}
@@ -468,8 +471,8 @@ func TestHeadStartDoesNotDelayRedelivery(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		s := n.createListened(Draft{Idle: time.Hour})
 		n.succeed(n.all[0].Delete(t.Context(), s.ID()))
-		for _, opts := range []ClaimOptions{{HeadStart: maxHeadStart}, {Sessions: []string{s.ID()}}} {
-			_, _, err := n.all[1].Listeners().Claim(t.Context(), "shop", opts)
+		for _, opts := range []listeners.ClaimOptions{{HeadStart: maxHeadStart}, {Sessions: []string{s.ID()}}} {
+			_, _, err := listeners.Of(n.all[1].Scope).Claim(t.Context(), "shop", opts)
 			n.succeed(nil, err)
 		}
 		time.Sleep(claimTimeout + time.Second)

@@ -3,14 +3,12 @@ package sessiondb
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 
-	"klatch/internal/budget"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb/rules"
-	"klatch/internal/storage/monitor"
+	"klatch/internal/sessiondb/table"
 	"klatch/internal/telemetry/tracing"
 	"klatch/proto"
 )
@@ -36,7 +34,7 @@ type LoadOptions struct {
 	// ByCookie means that the caller has the session's cookie, unlike an operator. Even a passive read then counts as
 	// the visitor's return; see [Draft.FirstVisit].
 	ByCookie bool
-	// Began is when the request began; see [Manager.Begin]. Default: now.
+	// Began is when the request began; see [table.Sessions.Begin]. Default: now.
 	Began proto.Version
 	// Proof is the result of [Session.Proof] for the request's earlier read, if any. It takes the place of Began.
 	Proof string
@@ -47,7 +45,9 @@ type LoadOptions struct {
 	visits bool // the request has the session's cookie, but records its access itself
 }
 
-func (o LoadOptions) use() use { return use{passive: o.Passive, byCookie: o.ByCookie, proof: o.Proof} }
+func (o LoadOptions) use() table.Use {
+	return table.Use{Passive: o.Passive, ByCookie: o.ByCookie, Proof: o.Proof}
+}
 
 // Load returns the session with the given ID. It returns ErrNotFound if the session does not exist or has ended, or a
 // store error. ErrNotFound comes with ErrReplaced if a new session would displace the cookie of a recent login.
@@ -71,25 +71,25 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 	}
 	ctx, span := tracing.Start(ctx, "load session")
 	defer span.End()
-	key := m.key(id)
-	now := m.records.Now()
-	began := cmp.Or(opts.Began, m.Begin(now))
+	key := m.Key(id)
+	now := m.Records.Now()
+	began := cmp.Or(opts.Began, m.Sessions.Begin(now))
 	want := record.Want{Level: opts.Level, After: opts.After, Arrived: now}
-	entry, err := m.sessions.fetchFor(ctx, m.application, key, rules.ParseOrigin(opts.Proof).ID, want)
+	entry, err := m.Fetch(ctx, key, rules.ParseOrigin(opts.Proof).ID, want)
 	if err != nil {
 		return nil, err
 	}
 	if opts.ByCookie || opts.visits {
-		entry = m.sessions.takeFromTwin(ctx, entry, opts.Proof)
+		entry = m.Sessions.TakeFromTwin(ctx, entry, opts.Proof)
 	}
-	access := m.sessions.accessTo(entry.Value, began, opts.Proof)
+	access := m.Sessions.AccessTo(entry.Value, began, opts.Proof)
 	if rules.Forgotten(entry.Value, access, began) {
-		_, err := m.sessions.expired(ctx, entry.Value, now) // by another clock, the grace period may still last
+		_, err := m.Sessions.Expired(ctx, entry.Value, now) // by another clock, the grace period may still last
 		return nil, cmp.Or(err, rules.ErrNotFound)
 	}
 	live := true
 	if !entry.Value.IsLive() {
-		records, err := m.sessions.follow(ctx, entry, opts.Level)
+		records, err := m.Sessions.Follow(ctx, entry, opts.Level)
 		if err != nil {
 			return nil, err
 		}
@@ -100,12 +100,12 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 	}
 	late := access == rules.MayRead && !entry.Value.IsLive()
 	if live && !late && !opts.Lazy {
-		if err := m.sessions.expand(ctx, entry.Value); err != nil {
+		if err := m.Sessions.Expand(ctx, entry.Value); err != nil {
 			return nil, err
 		}
 	}
-	m.sessions.touches.note(entry, opts.use(), now)
-	s.view = rules.NewView(forRules(entry))
+	m.Sessions.Touches.Note(entry, opts.use(), now)
+	s.view = rules.NewView(table.ForRules(entry))
 	s.view.Asked = id
 	s.view.Access = access
 	if !live || late {
@@ -115,33 +115,6 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 		s.view.ShowRepeat()
 	}
 	s.view.SetOrigin(opts.Proof, rand.Uint64())
-	m.userWatch.observe(entry.Value.User)
+	m.Reports.NoteUser(entry.Value.User)
 	return s, nil
-}
-
-// expand expands the compressed attributes of r for a request, once there is memory for them. After that, only the
-// near cache counts that memory. expand returns budget.ErrExhausted or ErrCorrupt.
-func (t *sessionTable) expand(ctx context.Context, r *rules.Revision) error {
-	// A logout skips the expansion, so that a lack of memory cannot refuse it.
-	if !r.Attributes.Compressed() || monitor.LaneOf(ctx) == monitor.LogoutLane {
-		return nil
-	}
-	held := &budget.Reservation{Account: r.Key.Tenant}
-	defer held.Release()
-	if err := t.records.ReserveBytes(ctx, held, budget.Excess(r.Attributes.Unexpanded())); err != nil {
-		return err
-	}
-	err := r.Attributes.Expand()
-	if err != nil {
-		_, err = t.corruptSession(err)
-	}
-	return err
-}
-
-// goneIfNotFound converts ErrNotFound to ErrGone, for a session that the caller has already loaded.
-func goneIfNotFound(err error) error {
-	if errors.Is(err, rules.ErrNotFound) {
-		return rules.ErrGone
-	}
-	return err
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/locks"
 	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
@@ -111,7 +112,7 @@ func TestLockerServesPartitionedNode(t *testing.T) {
 					running.Go(func() {
 						node := client % 3
 						for time.Now().Before(end) {
-							l, err := n.all[node].Locker().Acquire(t.Context(), id, LeaseOptions{})
+							l, err := n.all[node].Acquire(t.Context(), id, locks.Options{})
 							if err != nil {
 								refused[node].Add(1)
 								continue
@@ -165,7 +166,7 @@ func TestCommitHandsOffLease(t *testing.T) {
 func TestStopWaitingFailsWaiters(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
-		if _, _, err := n.all[1].Locker().AcquireForClient(t.Context(), id, LeaseOptions{TTL: MaxLease}); err != nil {
+		if _, _, err := n.all[1].AcquireForClient(t.Context(), id, locks.Options{TTL: locks.MaxTTL}); err != nil {
 			t.Fatal(err)
 		}
 		leaving := n.all[0]
@@ -173,12 +174,12 @@ func TestStopWaitingFailsWaiters(t *testing.T) {
 		begin := time.Now()
 		for name, wait := range map[string]func() error{
 			"for another node": func() error {
-				_, err := leaving.Locker().Acquire(t.Context(), id, LeaseOptions{Wait: MaxLeaseWait})
+				_, err := leaving.Acquire(t.Context(), id, locks.Options{Wait: locks.MaxWait})
 				return err
 			},
 			"in the local queue": func() error {
 				time.Sleep(time.Second)
-				_, _, err := leaving.Locker().AcquireForClient(t.Context(), id, LeaseOptions{Wait: MaxLeaseWait})
+				_, _, err := leaving.AcquireForClient(t.Context(), id, locks.Options{Wait: locks.MaxWait})
 				return err
 			},
 			"afterwards": func() error {
@@ -203,7 +204,7 @@ func TestStopWaitingFailsWaiters(t *testing.T) {
 			t.Errorf("the last waiter returned after %s, want 4s", took)
 		}
 		free := n.create(0, nil)
-		if _, err := leaving.Locker().Acquire(t.Context(), free.ID(), LeaseOptions{}); err != nil {
+		if _, err := leaving.Acquire(t.Context(), free.ID(), locks.Options{}); err != nil {
 			t.Errorf("Acquire() of a free lease = %v, want nil", err)
 		}
 	})

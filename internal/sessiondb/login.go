@@ -10,8 +10,11 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/locks"
 	"klatch/internal/sessiondb/rules"
-	"klatch/internal/sessiondb/turn"
+	"klatch/internal/sessiondb/table"
+	"klatch/internal/sessiondb/table/writequeue"
+	"klatch/internal/sessiondb/users"
 	"klatch/internal/storage/monitor"
 	"klatch/internal/telemetry/tracing"
 	"klatch/proto"
@@ -46,25 +49,25 @@ func (m *Manager) SetUser(ctx context.Context, s *Session, login Login) (unconfi
 
 // transit performs a transition and updates s with the result.
 func (m *Manager) transit(ctx context.Context, s *Session, t *rules.Transition) (unconfirmed []string, err error) {
-	if err := checkUser(t.User, t.Label); err != nil {
+	if err := users.CheckName(t.User, t.Label); err != nil {
 		return nil, err
 	}
 	if t.LogsOut() {
-		ctx = ForLogout(ctx)
+		ctx = monitor.ForLogout(ctx)
 	}
 	ctx, span := tracing.Start(ctx, "save session")
 	defer span.End()
-	began := m.Begin(m.Now())
+	began := m.Sessions.Begin(m.Now())
 	fork := s.fork()
 	t.Proposal = fork.propose(t.Login)
-	t.Caller = m.application
-	t.Nonce = newNonce()
+	t.Caller = m.Application
+	t.Nonce = table.NewNonce()
 	secret := t.View.Secret
-	t.Key = m.key(t.View.ID)
+	t.Key = m.Key(t.View.ID)
 	// An unsaved session can keep the secret that Start has drawn, because no browser has seen it.
 	if !t.InPlace && (!t.View.IsNew() || t.Secret != "") {
 		secret = m.chooseSecret(t.Secret)
-		t.Key = m.key(secret.ID())
+		t.Key = m.Key(secret.ID())
 	}
 
 	p, saved, err := m.commitOrWait(ctx, t, fork.lease)
@@ -72,22 +75,19 @@ func (m *Manager) transit(ctx context.Context, s *Session, t *rules.Transition) 
 		unconfirmed, err = m.endInstead(ctx, s)
 	}
 	err = t.Lose(err)
-	m.noteRace(&t.Proposal, saved, &p.Verdict.Result, err)
+	m.Reports.NoteRace(&t.Proposal, saved, &p.Verdict.Result, err)
 	if err != nil {
 		span.Fail(err)
 		return unconfirmed, fmt.Errorf("saving the session: %w", err)
 	}
-	m.userWatch.observe(saved.Value.User)
+	m.Reports.NoteUser(saved.Value.User)
 	if !p.Repeated && !saved.Value.IsToken() && (t.View.IsNew() || p.StartsOver) {
-		m.created.Add(1)
-		if m.userWatch.countCreation() {
-			m.opts.OnNoUsers(m.TenantName(), manySessions)
-		}
+		m.Reports.NoteCreation()
 	}
 	if t.Remember || p.StartsOver {
 		s.Remember(t.Remember)
 	}
-	next := &Session{view: t.ViewAfter(p, forRules(saved), secret, rand.Uint64())}
+	next := &Session{view: t.ViewAfter(p, table.ForRules(saved), secret, rand.Uint64())}
 	if saved.Value.Lease != nil {
 		next.lease = fork.lease
 	}
@@ -95,7 +95,7 @@ func (m *Manager) transit(ctx context.Context, s *Session, t *rules.Transition) 
 
 	m.cleanUp(ctx, t, p, saved.Value.User, began)
 	if len(p.Confirm) > 0 {
-		unconfirmed = m.records.Confirm(ctx, p.Confirm...)
+		unconfirmed = m.Records.Confirm(ctx, p.Confirm...)
 	}
 	if t.Release && t.Lease != 0 {
 		_ = m.Locker().Release(ctx, t.Key.ID, t.Lease) // on failure the lease expires
@@ -120,49 +120,50 @@ func (m *Manager) endInstead(ctx context.Context, s *Session) (unconfirmed []str
 // commitOrWait is like tryTransition, but acquires the session's lock if that is necessary. A logout never waits.
 // held is the request's lease, or nil.
 func (m *Manager) commitOrWait(
-	ctx context.Context, t *rules.Transition, held *Lease,
-) (rules.Plan, *storedRevision, error) {
+	ctx context.Context, t *rules.Transition, held *locks.Lease,
+) (rules.Plan, *table.Entry, error) {
 	p, saved, err := m.tryTransition(ctx, t, held)
 	if !errors.Is(err, rules.ErrLocked) || t.Lock.Token != 0 || t.UnbindsUser() {
 		return p, saved, err
 	}
-	lease, err := m.awaitLock(ctx, &t.Proposal, LeaseOptions{})
+	lease, err := m.awaitLock(ctx, &t.Proposal, locks.Options{})
 	switch {
-	case err == nil:
-		defer lease.Release(ctx) //nolint:errcheck // on failure the lease expires
-	case !errors.Is(err, rules.ErrGone) && !errors.Is(err, rules.ErrNotFound): // a session that has ended needs no lock
+	case errors.Is(err, rules.ErrGone), errors.Is(err, rules.ErrNotFound): // a session that has ended needs no lock
+		return m.tryTransition(ctx, t, nil)
+	case err != nil:
 		return rules.Plan{}, nil, err
 	}
-	return m.tryTransition(ctx, t, lease)
+	defer lease.Release(ctx) //nolint:errcheck // on failure the lease expires
+	return m.tryTransition(ctx, t, lease.Lease)
 }
 
 // tryTransition runs the rules for a transition under lease, which may be nil.
 func (m *Manager) tryTransition(
-	ctx context.Context, t *rules.Transition, lease *Lease,
-) (p rules.Plan, saved *storedRevision, err error) {
-	turns, err := m.awaitUsers(ctx, t)
+	ctx context.Context, t *rules.Transition, lease *locks.Lease,
+) (p rules.Plan, saved *table.Entry, err error) {
+	places, err := m.awaitUsers(ctx, t)
 	if err != nil {
 		return rules.Plan{}, nil, err
 	}
-	for _, own := range turns {
+	for _, own := range places {
 		defer own.End()
 	}
 	t.Lock = rules.HeldLease{Token: t.Lease}
 	if lease != nil {
-		if t.Lock, err = lease.beginSave(false); err != nil {
+		if t.Lock, err = lease.BeginSave(false); err != nil {
 			return rules.Plan{}, nil, err
 		}
-		defer func() { lease.endSave(false, err) }()
+		defer func() { lease.EndSave(false, err) }()
 	}
 	if lease != nil && !t.InPlace {
-		finishMove := lease.beginMove(t.Key)
+		finishMove := lease.BeginMove(t.Key)
 		defer func() { finishMove(saved != nil && saved.Value.Lease != nil) }()
 	}
 	sent := false // whether an earlier attempt has tried to write a user
-	p, saved, err = m.sessions.run(ctx,
+	p, saved, err = m.Sessions.Run(ctx,
 		func(level Level) (rules.Fetched, error) {
 			if sent {
-				for _, own := range turns {
+				for _, own := range places {
 					own.Conflicted()
 				}
 			}
@@ -173,12 +174,12 @@ func (m *Manager) tryTransition(
 			return read, m.endTokenBeforeTransition(ctx, read.Chain, t)
 		},
 		func(read rules.Fetched) (rules.Plan, error) {
-			p, err := m.rules().Transition(read, t)
+			p, err := m.Rules().Transition(read, t)
 			sent = len(p.Users) > 0
 			return p, err
 		})
 	if err == nil && len(p.Unlisted) > 0 {
-		m.sessions.users.unlistings.complete(saved.Value.UserKey(), p.Unlisted)
+		m.Sessions.Users.Unlistings.Complete(saved.Value.UserKey(), p.Unlisted)
 	}
 	if errors.Is(err, ErrOutcomeUnknown) && t.Secret == "" && t.Authenticates() && !t.InPlace {
 		// The caller gets an error, so no browser will learn the new secret. If the login was applied to a stored
@@ -188,35 +189,35 @@ func (m *Manager) tryTransition(
 		if t.View.IsNew() {
 			cas = store.Any
 		}
-		m.sessions.abandon(t.Key, cas)
+		m.Sessions.Abandon(t.Key, cas)
 	}
 	return p, saved, err
 }
 
-// awaitUsers waits for a turn on each user record that a transition will write, judging by what the request has loaded.
-func (m *Manager) awaitUsers(ctx context.Context, t *rules.Transition) ([]*turn.Turn, error) {
+// awaitUsers waits in the queue of each user record that a transition will write, judging by what the request has loaded.
+func (m *Manager) awaitUsers(ctx context.Context, t *rules.Transition) ([]*writequeue.Place, error) {
 	var loaded rules.Chain
 	if !t.View.IsNew() {
 		loaded = rules.Chain{t.View.Base}
 	}
 	user, previous := t.UserNames(loaded)
-	queues := m.sessions.users.turns
-	var turns []*turn.Turn
+	queues := m.Sessions.Users.Writers
+	var places []*writequeue.Place
 	switch {
 	case user == "":
 	case t.LogsOut():
-		turns = append(turns, queues.AwaitUrgent(ctx, rules.UserKey(m.tenant, user)))
+		places = append(places, queues.AwaitUrgent(ctx, m.UserKey(user)))
 	default:
-		own, err := queues.Await(ctx, rules.UserKey(m.tenant, user))
+		own, err := queues.Await(ctx, m.UserKey(user))
 		if err != nil {
 			return nil, err
 		}
-		turns = append(turns, own)
+		places = append(places, own)
 	}
-	if previous != "" { // two opposite changes of user cannot deadlock, because turns time out
-		turns = append(turns, queues.AwaitUrgent(ctx, rules.UserKey(m.tenant, previous)))
+	if previous != "" { // two opposite changes of user cannot deadlock, because places time out
+		places = append(places, queues.AwaitUrgent(ctx, m.UserKey(previous)))
 	}
-	return turns, nil
+	return places, nil
 }
 
 // readForTransition reads the old ID, the new ID and the users. The first attempt starts from the revision that the
@@ -225,12 +226,12 @@ func (m *Manager) awaitUsers(ctx context.Context, t *rules.Transition) ([]*turn.
 func (m *Manager) readForTransition(
 	ctx context.Context, t *rules.Transition, level Level,
 ) (read rules.Fetched, err error) {
-	switch base := entryOf(t.View.Base); {
+	switch base := table.EntryOf(t.View.Base); {
 	case t.OldID() == "" || base == nil && !t.Authenticates():
 	case base != nil && level != Latest:
-		read, err = m.sessions.reread(ctx, base, level)
+		read, err = m.Sessions.Reread(ctx, base, level)
 	default:
-		read, err = m.readChain(ctx, t.OldID(), t.View.Origin.ID, Latest)
+		read, err = m.ReadChain(ctx, t.OldID(), t.View.Origin.ID, Latest)
 	}
 	if err != nil && !errors.Is(err, rules.ErrNotFound) {
 		return read, err
@@ -239,11 +240,11 @@ func (m *Manager) readForTransition(
 		return read, record.ErrStale
 	}
 	read.Current = level == Latest
-	m.Locker().inspect(&read, t.Lock)
+	m.Locker().Inspect(&read, t.Lock)
 
 	if level == Latest && !t.InPlace {
-		taken, err := m.sessions.fetch(ctx, t.Key, m.sessions.want(Latest))
-		read.Taken = forRules(taken)
+		taken, err := m.Sessions.Fetch(ctx, t.Key, m.Sessions.Want(Latest))
+		read.Taken = table.ForRules(taken)
 		switch {
 		case errors.Is(err, rules.ErrCorrupt):
 			return read, rules.ErrExists
@@ -255,20 +256,20 @@ func (m *Manager) readForTransition(
 	if read.Origin, err = m.readOrigin(ctx, t, read.Chain); err != nil {
 		return read, err
 	}
-	users := m.Users()
+	index := users.Of(m.Scope)
 	user, previous := t.UserNames(read.Chain)
 	var userErr, epochErr error
-	lookup := m.sessions.epochs.lookup(ctx, m.tenant, m.Now())
-	read.User, userErr = users.get(ctx, user, level)
-	read.Epoch, epochErr = lookup.wait()
+	lookup := m.Sessions.Epochs.Lookup(ctx, m.Tenant, m.Now())
+	read.User, userErr = index.Get(ctx, user, level)
+	read.Epoch, epochErr = lookup.Wait()
 	if err := cmp.Or(userErr, epochErr); err != nil {
 		return read, err
 	}
 	if read.User.Value != nil && !t.LogoutOthers {
-		read.Dead = m.sessions.users.unlistings.pending(users.key(user))
-		read.Dead = append(read.Dead, users.findDead(ctx, m.rules().ToCheck(read, t))...)
+		read.Dead = m.Sessions.Users.Unlistings.Pending(m.UserKey(user))
+		read.Dead = append(read.Dead, index.FindDead(ctx, m.Rules().ToCheck(read, t))...)
 	}
-	read.PreviousUser, err = users.get(ctx, previous, level)
+	read.PreviousUser, err = index.Get(ctx, previous, level)
 	return read, err
 }
 
@@ -278,7 +279,7 @@ func (m *Manager) readOrigin(ctx context.Context, t *rules.Transition, old rules
 	if id == "" || id == t.OldID() || !t.Authenticates() {
 		return old, nil
 	}
-	read, err := m.sessions.readChain(ctx, m.key(id), Latest)
+	read, err := m.Sessions.ReadChain(ctx, m.Key(id), Latest)
 	if errors.Is(err, rules.ErrNotFound) {
 		return nil, nil
 	}
@@ -291,16 +292,16 @@ func (m *Manager) cleanUp(ctx context.Context, t *rules.Transition, p rules.Plan
 	ctx = record.WithoutOperation(ctx)
 	// Evictions would otherwise use LogoutLane, where a flood of logins could crowd out real logouts.
 	ctx = monitor.WithLane(ctx, monitor.ReleaseLane)
-	m.evict(ctx, user, m.Users().choose(ctx, p.Eviction), began)
+	m.evict(ctx, user, users.Of(m.Scope).Choose(ctx, p.Eviction), began)
 	// The request's lock has stayed with the session of a concurrent login. Release it only after the evictions, or a
 	// waiter could lock a session that is about to be deleted.
 	if t.Lease != 0 && p.LockedID != "" {
 		_ = m.Locker().Release(ctx, p.LockedID, t.Lease)
 	}
 	if t.LogoutOthers {
-		m.Users().clearLater(user, p.Others)
+		users.Of(m.Scope).ClearLater(user, p.Others)
 	} else {
-		m.Users().pruneLater(user, p.Others)
+		users.Of(m.Scope).PruneLater(user, p.Others)
 	}
 }
 
@@ -311,7 +312,7 @@ func (m *Manager) evict(ctx context.Context, user string, ids []string, began pr
 		return
 	}
 	deletes, failed := errgroup.WithContext(context.WithoutCancel(ctx))
-	deletes.SetLimit(maxChecking)
+	deletes.SetLimit(users.MaxChecking)
 	for _, id := range ids {
 		if failed.Err() != nil {
 			break
@@ -319,10 +320,10 @@ func (m *Manager) evict(ctx context.Context, user string, ids []string, began pr
 		deletes.Go(func() error {
 			_, err := m.delete(ctx, id, rules.Deletion{Began: began, Evicts: true})
 			if err == nil {
-				m.evicted.Add(1)
+				m.Reports.NoteEviction()
 			}
 			if errors.Is(err, rules.ErrNotFound) {
-				m.sessions.unlistIDLater(rules.UserKey(m.tenant, user), id)
+				m.Sessions.UnlistIDLater(m.UserKey(user), id)
 				return nil
 			}
 			return err

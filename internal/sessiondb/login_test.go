@@ -18,7 +18,7 @@ func (n *nodes) roundTrips(do func()) int {
 	const delay = 5 * time.Millisecond
 	time.Sleep(time.Second)
 	for _, m := range n.all {
-		m.records.RaiseBarrier()
+		m.Records.RaiseBarrier()
 	}
 	time.Sleep(time.Nanosecond)
 	n.store.Inject(fake.Get|fake.Put|fake.Delete|fake.Transact, fake.Delay(delay))
@@ -40,7 +40,7 @@ func TestLoadReadsSessionAndUserTogether(t *testing.T) {
 
 		// A revocation that neither reaches the node nor deletes the session.
 		n.cut.Store(true)
-		n.all[1].sessions.cleanups.Close()
+		n.all[1].Sessions.Cleanups.Close()
 		n.logoutUser(1, "ann")
 		n.roundTrips(func() { n.expectGone(0, id) })
 	})
@@ -76,8 +76,8 @@ func forEachLogin(t *testing.T, test func(t *testing.T, n *nodes, s *Session, lo
 				case "locked":
 					lease := n.acquire(0, n.create(0, nil).ID())
 					defer n.release(lease)
-					lease.renewal.Stop() // a renewal would conflict with the login
-					s = lease.Session()
+					n.all[0].locks.Close() // a renewal would conflict with the login
+					s = lease.Session
 				case "logged in":
 					s = n.login(0, "ann", "")
 				}

@@ -12,7 +12,11 @@ import (
 
 	"klatch/internal/clock"
 	"klatch/internal/record/pager"
+	"klatch/internal/sessiondb/browse"
+	"klatch/internal/sessiondb/listeners"
+	"klatch/internal/sessiondb/logoutall"
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/sessiondb/table"
 	"klatch/internal/storage/scanner"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
@@ -23,7 +27,7 @@ import (
 func withoutSweep(t *testing.T, test func(t *testing.T, n *nodes)) {
 	t.Helper()
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
-		n.all[0].records.Store = struct{ store.Store }{n.store}
+		n.all[0].Records.Store = struct{ store.Store }{n.store}
 		test(t, n)
 	})
 }
@@ -31,15 +35,15 @@ func withoutSweep(t *testing.T, test func(t *testing.T, n *nodes)) {
 func TestLogoutAllIsOneWriteWhateverTheClocks(t *testing.T) {
 	for _, skew := range []time.Duration{0, -time.Hour, time.Hour} {
 		withoutSweep(t, func(t *testing.T, n *nodes) {
-			n.all[0].records.Clock = proto.NewClock(func() time.Time { return time.Now().Add(skew) })
-			shop := n.all[1].Tenant("shop", Settings{})
+			n.all[0].Records.Clock = proto.NewClock(func() time.Time { return time.Now().Add(skew) })
+			shop := n.all[1].ForTenant("shop", Settings{})
 			bystander, err := shop.Create(t.Context(), Draft{})
 			n.succeed(nil, err)
 			before := n.create(1, nil)
 			for range 2 {
 				const anyWrite = fake.Put | fake.Transact | fake.Delete
 				writes := n.store.Calls(anyWrite)
-				n.succeed(n.all[0].LogoutAll(t.Context()))
+				n.succeed(logoutall.Of(n.all[0].Scope).LogoutAll(t.Context()))
 				if got := n.store.Calls(anyWrite) - writes; got != 1 {
 					t.Errorf("LogoutAll() took %d writes, want 1", got)
 				}
@@ -57,11 +61,11 @@ func TestLogoutAllIsOneWriteWhateverTheClocks(t *testing.T) {
 // expectListed checks that both kinds of listing have only the given session.
 func (n *nodes) expectListed(node int, id string) {
 	n.t.Helper()
-	page, err := n.all[node].Browse(n.t.Context(), Filter{}, pager.Paging{})
+	page, err := browse.Of(n.all[node].Scope).Page(n.t.Context(), browse.Filter{}, pager.Paging{})
 	if err != nil || len(page.Items) != 1 || page.Items[0].ID != id {
 		n.t.Errorf("Browse() = %v, %v, want only %s", page.Items, err, id)
 	}
-	n.succeed(nil, n.all[node].List(n.t.Context(), func(s *Session) error {
+	n.succeed(nil, list(n.t.Context(), n.all[node], func(s *Session) error {
 		if s.ID() != id {
 			return fmt.Errorf("got the session %s, want only %s", s, id)
 		}
@@ -74,7 +78,7 @@ func TestLogoutAllEndsWhatAPartitionedNodeMakesOfASession(t *testing.T) {
 		withoutSweep(t, func(t *testing.T, n *nodes) {
 			s := n.create(2, map[string]string{"role": "admin"})
 			n.apart.Store(true)
-			n.succeed(n.all[0].LogoutAll(t.Context()))
+			n.succeed(logoutall.Of(n.all[0].Scope).LogoutAll(t.Context()))
 			n.succeed(n.all[2].Rotate(t.Context(), s, login))
 			n.expectGone(1, s.ID())
 			n.load(2, n.create(0, nil).ID()) // its stale epoch ends no later session
@@ -84,7 +88,7 @@ func TestLogoutAllEndsWhatAPartitionedNodeMakesOfASession(t *testing.T) {
 
 func TestNodeOutOfSyncReadsTheEpochOnceASecond(t *testing.T) {
 	withoutSweep(t, func(t *testing.T, n *nodes) {
-		n.all[2].records.InSync = func(time.Time) bool { return false }
+		n.all[2].Records.InSync = func(time.Time) bool { return false }
 		n.apart.Store(true)
 		id := n.create(2, nil).ID()
 		before := n.store.Calls(fake.Get)
@@ -96,7 +100,7 @@ func TestNodeOutOfSyncReadsTheEpochOnceASecond(t *testing.T) {
 		if got := n.store.Calls(fake.Get) - before; got > loads+seconds {
 			t.Errorf("%d loads took %d reads, want at most %d", loads, got, loads+seconds)
 		}
-		n.succeed(n.all[0].LogoutAll(t.Context()))
+		n.succeed(logoutall.Of(n.all[0].Scope).LogoutAll(t.Context()))
 		time.Sleep(3 * time.Second)
 		n.expectGone(2, id)
 	})
@@ -115,7 +119,7 @@ func TestFailedShardOfTheEpochFailsNoSessionUnlessItMayHaveChanged(t *testing.T)
 		time.Sleep(time.Minute)
 		n.load(1, id)
 		n.create(1, nil)
-		n.all[1].records.RaiseBarrier()
+		n.all[1].Records.RaiseBarrier()
 		if _, err := n.all[1].Load(t.Context(), id, LoadOptions{}); !errors.Is(err, store.ErrUnavailable) {
 			t.Errorf("Load() after a staleness barrier = %v, want ErrUnavailable", err)
 		}
@@ -123,7 +127,7 @@ func TestFailedShardOfTheEpochFailsNoSessionUnlessItMayHaveChanged(t *testing.T)
 		n.store.Inject(fake.Get, nil)
 		time.Sleep(time.Second)
 		n.load(1, id)
-		n.succeed(n.all[0].LogoutAll(t.Context()))
+		n.succeed(logoutall.Of(n.all[0].Scope).LogoutAll(t.Context()))
 		n.store.Inject(fake.Get, down)
 		if _, err := n.all[1].Load(t.Context(), id, LoadOptions{}); !errors.Is(err, store.ErrUnavailable) {
 			t.Errorf("Load() after the invalidation = %v, want ErrUnavailable", err)
@@ -134,13 +138,13 @@ func TestFailedShardOfTheEpochFailsNoSessionUnlessItMayHaveChanged(t *testing.T)
 func TestCorruptEpochBringsNoSessionBack(t *testing.T) {
 	withoutSweep(t, func(t *testing.T, n *nodes) {
 		id := n.create(1, nil).ID()
-		n.succeed(n.all[0].LogoutAll(t.Context()))
+		n.succeed(logoutall.Of(n.all[0].Scope).LogoutAll(t.Context()))
 		key := proto.TenantEpochKey(proto.DefaultTenant)
 		_, err := n.store.Put(t.Context(), key, []byte("garbage"), store.PutOptions{TTL: store.Forever})
 		n.succeed(nil, err)
 		n.expectGone(1, id)
 		later := n.load(2, n.create(1, nil).ID())
-		n.succeed(n.all[0].LogoutAll(t.Context()))
+		n.succeed(logoutall.Of(n.all[0].Scope).LogoutAll(t.Context()))
 		n.expectGone(2, later.ID())
 	})
 }
@@ -150,8 +154,8 @@ func TestLogoutAllEndsWatchesAtOnce(t *testing.T) {
 		withoutSweep(t, func(t *testing.T, n *nodes) {
 			s := n.create(node, nil)
 			began := time.Now()
-			time.AfterFunc(time.Second, func() { n.succeed(n.all[0].LogoutAll(t.Context())) })
-			err := n.all[node].Watch(t.Context(), s.ID(), s, false)
+			time.AfterFunc(time.Second, func() { n.succeed(logoutall.Of(n.all[0].Scope).LogoutAll(t.Context())) })
+			err := n.all[node].InFlight.Watch(t.Context(), s.Stored().Value.Key, s.Record(), false)
 			if took := time.Since(began); !errors.Is(err, rules.ErrGone) || took != time.Second {
 				t.Errorf("Watch() on node %d = %v after %s, want ErrGone after 1s", node, err, took)
 			}
@@ -166,14 +170,14 @@ func TestLogoutAllNotifiesListenersAndLeavesNoRecords(t *testing.T) {
 			s, err := n.all[1].Start(Draft{User: fmt.Sprint(i % 3), Idle: rules.Never})
 			n.succeed(nil, errors.Join(err, s.SetListener("app"), n.all[1].Commit(t.Context(), s, Request{})))
 		}
-		n.succeed(n.all[0].LogoutAll(t.Context()))
+		n.succeed(logoutall.Of(n.all[0].Scope).LogoutAll(t.Context()))
 		synctest.Wait()
-		claims, _, err := n.all[2].Listeners().Claim(t.Context(), "app", ClaimOptions{})
+		claims, _, err := listeners.Of(n.all[2].Scope).Claim(t.Context(), "app", listeners.ClaimOptions{})
 		if err != nil || len(claims) != sessions {
 			t.Errorf("Claim() = %d sessions, %v, want %d", len(claims), err, sessions)
 		}
 		for _, c := range claims {
-			n.succeed(nil, n.all[2].Listeners().Acknowledge(t.Context(), "app", c.Receipt))
+			n.succeed(nil, listeners.Of(n.all[2].Scope).Acknowledge(t.Context(), "app", c.Receipt))
 		}
 		time.Sleep(time.Hour)
 		if got := n.count(proto.KindSession) + n.count(proto.KindUser); got != 0 {
@@ -185,12 +189,12 @@ func TestLogoutAllNotifiesListenersAndLeavesNoRecords(t *testing.T) {
 func TestLogoutAllSweepsHoweverLongItTakes(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		const delay = 8 * time.Second
-		for range sweepWorkers * (scanner.Timeout + time.Minute) / delay {
+		for range table.BulkWorkers * (scanner.Timeout + time.Minute) / delay {
 			s, err := n.all[1].Start(Draft{Idle: rules.Never})
 			n.succeed(nil, errors.Join(err, n.all[1].Commit(t.Context(), s, Request{})))
 		}
 		n.store.Inject(fake.Put, fake.Delay(delay))
-		n.succeed(n.all[0].LogoutAll(t.Context()))
+		n.succeed(logoutall.Of(n.all[0].Scope).LogoutAll(t.Context()))
 		time.Sleep(time.Hour)
 		if got := n.count(proto.KindSession); got != 0 {
 			t.Errorf("%d sessions are left, want none", got)
@@ -204,7 +208,7 @@ func (n *nodes) resumeSweeps(tenants ...string) (stop func()) {
 	var running sync.WaitGroup
 	for _, m := range n.all {
 		running.Go(func() {
-			m.ResumeSweeps(ctx, slices.Values(tenants), clock.Rounds{}, func(err error) { n.t.Error(err) })
+			logoutall.Of(m.Scope).ResumeSweeps(ctx, slices.Values(tenants), clock.Rounds{}, func(err error) { n.t.Error(err) })
 		})
 	}
 	return func() {
@@ -221,7 +225,7 @@ func TestOneNodeSweepsAnIdleTenantOnce(t *testing.T) {
 		}
 		_, err := n.all[0].Create(t.Context(), Draft{Idle: rules.Never})
 		n.succeed(nil, err)
-		_, err = n.all[0].sessions.epochs.advance(t.Context(), proto.DefaultTenant) // a logout without its sweep
+		_, err = n.all[0].Sessions.Epochs.Advance(t.Context(), proto.DefaultTenant) // a logout without its sweep
 		n.succeed(nil, err)
 		n.store.Inject(fake.List, fake.Delay(2*time.Minute))
 		defer n.resumeSweeps(tenants...)()
@@ -252,7 +256,7 @@ func TestLogoutAllSweepsAgainAfterAFailedWrite(t *testing.T) {
 			}
 			return op.Apply()
 		})
-		n.succeed(n.all[0].LogoutAll(t.Context()))
+		n.succeed(logoutall.Of(n.all[0].Scope).LogoutAll(t.Context()))
 		time.Sleep(time.Minute)
 		n.store.Inject(fake.Put, nil)
 		time.Sleep(2 * time.Minute)
@@ -268,7 +272,7 @@ func TestLogoutAllSweepsAfterAnOutage(t *testing.T) {
 		s, err := n.all[1].Start(Draft{Idle: rules.Never})
 		n.succeed(nil, errors.Join(err, n.all[1].Commit(t.Context(), s, Request{})))
 		n.store.Inject(fake.List, fake.Fail(store.ErrUnavailable))
-		n.succeed(n.all[0].LogoutAll(t.Context()))
+		n.succeed(logoutall.Of(n.all[0].Scope).LogoutAll(t.Context()))
 		time.Sleep(10 * time.Minute)
 		n.store.Inject(fake.List, nil)
 		time.Sleep(time.Hour)
@@ -288,7 +292,7 @@ func TestLogoutAllDeletesSessionsInAFullStore(t *testing.T) {
 				}
 				return store.ErrNoSpace
 			})
-			if _, err := n.all[0].LogoutAll(t.Context()); !errors.Is(err, want) {
+			if _, err := logoutall.Of(n.all[0].Scope).LogoutAll(t.Context()); !errors.Is(err, want) {
 				t.Errorf("LogoutAll() = %v, want %v", err, want)
 			}
 			n.expectGone(1, id)

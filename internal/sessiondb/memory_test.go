@@ -48,7 +48,7 @@ func TestCachedSessionMemory(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		used, counted := (liveBytes()-before)/sessions, int(reader.records.Stats().Bytes)/sessions
+		used, counted := (liveBytes()-before)/sessions, int(reader.Records.Stats().Bytes)/sessions
 		runtime.KeepAlive(ids)
 
 		t.Logf("1 KiB in %d attributes: %d bytes on the heap, counted as %d", attributes, used, counted)
@@ -83,10 +83,10 @@ func TestLoggedInSessionMemory(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	used, counted := (liveBytes()-before)/sessions, int(m.records.Stats().Bytes)/sessions
+	used, counted := (liveBytes()-before)/sessions, int(m.Records.Stats().Bytes)/sessions
 
 	t.Logf("%d bytes on the heap, of which the near cache counts %d", used, counted)
-	if got := m.sessions.deadlines.Len(); got != sessions {
+	if got := m.Sessions.Deadlines.Len(); got != sessions {
 		t.Fatalf("got %d timers, want %d", got, sessions)
 	}
 	if used > payload+maxOverhead || counted > used || used > counted*11/10 {

@@ -8,13 +8,13 @@ import (
 func TestManagerReportsTenantsWithoutUsersOnce(t *testing.T) {
 	var got []string
 	configure := func(opts *Options) {
-		opts.OnNoUsers = func(tenant string, _ int) { got = append(got, tenant) }
+		opts.Reports.OnNoUsers = func(tenant string, _ int) { got = append(got, tenant) }
 	}
 	onVirtualTime(t, configure, func(t *testing.T, n *nodes) {
 		// Each call gets a new manager, as after a change of the tenant's settings.
 		create := func(node int, tenant, user string) *Session {
 			draft := Draft{User: user, Attributes: map[string]Value{"x": Bytes(nil)}}
-			s, err := n.all[node].Tenant(tenant, Settings{}).Create(t.Context(), draft)
+			s, err := n.all[node].ForTenant(tenant, Settings{}).Create(t.Context(), draft)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -22,7 +22,7 @@ func TestManagerReportsTenantsWithoutUsersOnce(t *testing.T) {
 		}
 		create(0, "login", "ann")
 		elsewhere := create(1, "read", "ann")
-		if _, err := n.all[0].Tenant("read", Settings{}).Load(t.Context(), elsewhere.ID(), LoadOptions{}); err != nil {
+		if _, err := n.all[0].ForTenant("read", Settings{}).Load(t.Context(), elsewhere.ID(), LoadOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		for tenant, count := range map[string]int{

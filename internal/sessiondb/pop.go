@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/sessiondb/table"
 )
 
 // Pop removes the named value and commits the removal, unless accept returns an error for it. accept is called once per
@@ -29,7 +30,7 @@ func (m *Manager) Pop(
 		s.Delete(name)
 		return true, nil
 	}
-	independent := m.settings.IsIndependent(name, rules.Libraries{Framework: response.Framework})
+	independent := m.Settings.IsIndependent(name, rules.Libraries{Framework: response.Framework})
 	if independent {
 		response = rules.Response{} // losing a message is no conflict
 	}
@@ -38,7 +39,7 @@ func (m *Manager) Pop(
 			return rules.ErrReplaced
 		}
 		if !independent {
-			if err := m.rules().CheckMerges(fork.view, response, latest.view.Record); err != nil {
+			if err := m.Rules().CheckMerges(fork.view, response, latest.view.Record); err != nil {
 				return err
 			}
 		}
@@ -59,7 +60,7 @@ func (m *Manager) Pop(
 		return false, fmt.Errorf("popping a session value: %w", err)
 	}
 	before := fork.view
-	fork.view.AdvancePop(forRules(saved), name, found, independent)
+	fork.view.AdvancePop(table.ForRules(saved), name, found, independent)
 	s.join(fork, before)
 	return found, nil
 }

@@ -15,7 +15,9 @@ import (
 
 	"klatch/internal/record/pager"
 	"klatch/internal/record/quota"
+	"klatch/internal/sessiondb/browse"
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/sessiondb/users"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
@@ -36,8 +38,8 @@ func (n *nodes) count(kind proto.Kind) int {
 // stopUpkeep leaves the records to the store, as after a restart of all nodes.
 func (n *nodes) stopUpkeep() {
 	for _, m := range n.all {
-		m.sessions.deadlines.Close()
-		m.sessions.cleanups.Close()
+		m.Sessions.Deadlines.Close()
+		m.Sessions.Cleanups.Close()
 	}
 }
 
@@ -112,7 +114,7 @@ func TestRevokedSessionOutlivesItsUserRecord(t *testing.T) {
 		if users, sessions := n.count(proto.KindUser), n.count(proto.KindSession); users != 0 || sessions != 2 {
 			t.Fatalf("got %d user records and %d sessions, want 0 and 2", users, sessions)
 		}
-		if page, err := n.all[2].Browse(t.Context(), Filter{}, pager.Paging{}); err != nil || len(page.Items) != 0 {
+		if page, err := browse.Of(n.all[2].Scope).Page(t.Context(), browse.Filter{}, pager.Paging{}); err != nil || len(page.Items) != 0 {
 			t.Errorf("Browse() = %+v, %v, want no session", page.Items, err)
 		}
 		n.expectGone(2, first.ID())
@@ -136,9 +138,9 @@ func TestLogoutUserOfUnknownUsersStoresNothing(t *testing.T) {
 func TestUserRecordsAreCharged(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		m := n.all[0]
-		m.records.Quotas = quota.New(quota.Options{Store: n.store, Class: m.records.Class})
-		defer m.records.Quotas.Close()
-		m.records.Quotas.SetLimits(m.tenant, m.tenant, quota.Limits{Sessions: 8 << 10})
+		m.Records.Quotas = quota.New(quota.Options{Store: n.store, Class: m.Records.Class})
+		defer m.Records.Quotas.Close()
+		m.Records.Quotas.SetLimits(m.Tenant, m.Tenant, quota.Limits{Sessions: 8 << 10})
 		ann := n.login(0, "ann", "")
 		var err error
 		for i := 0; i < 1000 && err == nil; i++ {
@@ -151,7 +153,7 @@ func TestUserRecordsAreCharged(t *testing.T) {
 		if !errors.Is(err, store.ErrOverQuota) || !strings.Contains(err.Error(), "users") {
 			t.Fatalf("logins of ever new users ended with %v, want the quota for users", err)
 		}
-		m.records.Quotas.SetLimits(m.tenant, m.tenant, quota.Limits{Sessions: 1})
+		m.Records.Quotas.SetLimits(m.Tenant, m.Tenant, quota.Limits{Sessions: 1})
 		if err := cmp.Or(ann.SetTimeouts(day, 0), m.Commit(t.Context(), ann, Request{})); err != nil {
 			t.Errorf("extending a listing over the quota = %v, want nil", err)
 		}
@@ -164,7 +166,7 @@ func TestEndedSessionHoldsNothing(t *testing.T) {
 	remove := func(n *nodes, m *Manager, s *Session) { _, _ = m.Delete(n.t.Context(), s.ID()) }
 	for name, end := range map[string]func(*nodes, *Manager, *Session){
 		"logout":     remove,
-		"revocation": func(n *nodes, m *Manager, _ *Session) { _, _ = m.Users().LogoutUser(n.t.Context(), "ann") },
+		"revocation": func(n *nodes, m *Manager, _ *Session) { _, _ = users.Of(m.Scope).LogoutUser(n.t.Context(), "ann") },
 		"full store": func(n *nodes, m *Manager, s *Session) {
 			n.store.Inject(fake.Put, fake.Fail(store.ErrNoSpace))
 			remove(n, m, s)

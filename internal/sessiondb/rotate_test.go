@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/sessiondb/locks"
 	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
@@ -86,7 +87,7 @@ func TestRotateConcurrentHasOneWinner(t *testing.T) {
 			}
 		}
 		records := 0
-		if err := store.List(t.Context(), n.store, n.all[0].key(""), func(proto.Key, store.Record) error {
+		if err := store.List(t.Context(), n.store, n.all[0].Key(""), func(proto.Key, store.Record) error {
 			records++
 			return nil
 		}); err != nil {
@@ -161,14 +162,14 @@ func TestRotateRefusesLockWaiterPromptly(t *testing.T) {
 		waited := make(chan time.Duration)
 		go func() {
 			start := time.Now()
-			_, err := n.all[1].Locker().Acquire(t.Context(), id, LeaseOptions{})
+			_, err := n.all[1].Acquire(t.Context(), id, locks.Options{})
 			if !errors.Is(err, rules.ErrReplaced) {
 				t.Errorf("Acquire() = %v, want ErrReplaced", err)
 			}
 			waited <- time.Since(start)
 		}()
 		time.Sleep(10 * time.Millisecond)
-		n.rotate(0, login.Session())
+		n.rotate(0, login.Session)
 		n.release(login)
 		if got := <-waited; got >= pollEvery {
 			t.Errorf("the request waited %s after a login of 10ms", got)
@@ -180,10 +181,10 @@ func TestRotateKeepsLease(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		l := n.acquire(0, id)
-		n.rotate(0, l.Session())
-		next := l.Session().ID()
+		n.rotate(0, l.Session)
+		next := l.Session.ID()
 		time.Sleep(2 * rules.OwnLease) // forces a renewal
-		_, err := n.all[1].Locker().Acquire(t.Context(), next, LeaseOptions{Wait: time.Second})
+		_, err := n.all[1].Acquire(t.Context(), next, locks.Options{Wait: time.Second})
 		if !errors.Is(err, rules.ErrLocked) {
 			t.Errorf("Acquire() on another node = %v, want ErrLocked", err)
 		}
@@ -201,12 +202,12 @@ func TestRotateFencesLateHolder(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
 		late := n.acquire(0, id)
-		late.renewal.Stop() // simulate a process pause on node 0
+		n.all[0].locks.Close() // simulate a process pause on node 0
 		n.cut.Store(true)
 		next := n.acquire(1, id)
 		n.cut.Store(false)
-		late.Session().Set("x", Bytes([]byte("1")))
-		if _, err := n.all[0].Rotate(t.Context(), late.Session(), Login{}); !errors.Is(err, rules.ErrLockLost) {
+		late.Session.Set("x", Bytes([]byte("1")))
+		if _, err := n.all[0].Rotate(t.Context(), late.Session, Login{}); !errors.Is(err, rules.ErrLockLost) {
 			t.Errorf("Rotate() by the former holder = %v, want ErrLockLost", err)
 		}
 		if err := n.commit(next, "x", "2"); err != nil {
@@ -236,7 +237,7 @@ func TestRotateWithChangesWaitsForHolder(t *testing.T) {
 		}
 		rotating.Wait()
 		n.expectContent(n.load(2, login.ID()), map[string]string{"x": "login"})
-		n.expectContent(n.loadEarly(2, holder.Session()), map[string]string{"x": "holder"})
+		n.expectContent(n.loadEarly(2, holder.Session), map[string]string{"x": "holder"})
 		n.release(n.acquire(2, login.ID())) // the rotation must not leave a lease behind
 	})
 }
@@ -253,10 +254,10 @@ func TestCommitFollowsHolderRotation(t *testing.T) {
 			}
 		})
 		time.Sleep(time.Second)
-		n.rotate(0, holder.Session())
+		n.rotate(0, holder.Session)
 		n.release(holder)
 		saving.Wait()
-		if got := n.value(holder.Session().ID(), "x"); got != "1" {
+		if got := n.value(holder.Session.ID(), "x"); got != "1" {
 			t.Errorf("x = %q, want 1", got)
 		}
 	})
@@ -302,7 +303,7 @@ func TestClientLeaseCommitsAfterRotate(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		s := n.create(0, nil)
 		old := s.ID()
-		token, _, err := n.all[1].Locker().AcquireForClient(t.Context(), old, LeaseOptions{})
+		token, _, err := n.all[1].AcquireForClient(t.Context(), old, locks.Options{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -341,7 +342,7 @@ func TestClientLeaseOutlivesOldID(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		s := n.create(0, nil)
 		old := s.ID()
-		token, _, err := n.all[1].Locker().AcquireForClient(t.Context(), old, LeaseOptions{TTL: 20 * time.Second})
+		token, _, err := n.all[1].AcquireForClient(t.Context(), old, locks.Options{TTL: 20 * time.Second})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -350,7 +351,7 @@ func TestClientLeaseOutlivesOldID(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := n.all[2].Locker().Renew(t.Context(), old, token, LeaseOptions{TTL: time.Minute}); err != nil {
+		if err := n.all[2].Locker().Renew(t.Context(), old, token, locks.Options{TTL: time.Minute}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(3 * rotateGrace)
@@ -365,7 +366,7 @@ func TestClientLeaseOutlivesOldID(t *testing.T) {
 		if err := n.all[0].Locker().Release(t.Context(), old, token); err != nil {
 			t.Fatal(err)
 		}
-		if _, _, err := n.all[2].Locker().AcquireForClient(t.Context(), s.ID(), LeaseOptions{Wait: -1}); err != nil {
+		if _, _, err := n.all[2].AcquireForClient(t.Context(), s.ID(), locks.Options{Wait: -1}); err != nil {
 			t.Errorf("AcquireForClient() after Release = %v, want nil", err)
 		}
 		n.expectGone(2, old)

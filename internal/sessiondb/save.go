@@ -7,10 +7,15 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/locks"
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/sessiondb/table"
 	"klatch/internal/telemetry/tracing"
 	"klatch/proto"
 )
+
+// ErrOutcomeUnknown means that a write may or may not have been applied. Package klatch/session exports it.
+var ErrOutcomeUnknown = record.ErrOutcomeUnknown
 
 // SaveTimeout bounds the duration of a save.
 const SaveTimeout = 10 * time.Second
@@ -18,7 +23,7 @@ const SaveTimeout = 10 * time.Second
 // SaveTimeoutWithLock is like SaveTimeout for a save that may have to wait for another request's lock. It is longer
 // only if the setting session.lock-wait would leave less than half of that time for the save itself.
 func (m *Manager) SaveTimeoutWithLock() time.Duration {
-	return max(SaveTimeout, m.settings.LeaseWait+SaveTimeout/2)
+	return max(SaveTimeout, m.Settings.LeaseWait+SaveTimeout/2)
 }
 
 // Commit saves the changes in s by the rule in rules/validate.go, and updates s with the result. [Session.LastSave]
@@ -42,7 +47,7 @@ func (m *Manager) Commit(ctx context.Context, s *Session, req Request) error {
 		return fmt.Errorf("saving the session: %w", err)
 	}
 	before := fork.view
-	fork.view.Advance(forRules(saved), v)
+	fork.view.Advance(table.ForRules(saved), v)
 	if req.Release {
 		fork.DropLease()
 	}
@@ -54,12 +59,13 @@ func (m *Manager) Commit(ctx context.Context, s *Session, req Request) error {
 // save waits for it and releases it in the same write.
 func (m *Manager) save(
 	ctx context.Context, s *Session, public Request,
-) (saved *storedRevision, v rules.Verdict, err error) {
+) (saved *table.Entry, v rules.Verdict, err error) {
 	ctx, span := tracing.Start(ctx, "save session")
 	req := new(s.propose(Login{Request: public}))
+	req.Polls = m.Locker().Polls(req.Wait)
 	defer func() {
-		err = m.rules().Lose(req, err)
-		m.noteRace(req, saved, &v.Result, err)
+		err = m.Rules().Lose(req, err)
+		m.Reports.NoteRace(req, saved, &v.Result, err)
 		span.Fail(err)
 		span.End()
 	}()
@@ -67,71 +73,56 @@ func (m *Manager) save(
 	if !errors.Is(err, rules.ErrLocked) || s.lease != nil {
 		return saved, v, err
 	}
-	lease, err := m.awaitLock(ctx, req, LeaseOptions{Proof: s.Proof(), Passive: req.Passive})
+	lease, err := m.awaitLock(ctx, req, locks.Options{Proof: s.Proof(), Passive: req.Passive})
 	if err != nil {
 		return nil, rules.Verdict{}, err
 	}
 	defer lease.Release(ctx) //nolint:errcheck // a no-op unless the save fails
 	req.Release = true
-	return m.trySave(ctx, req, lease.session)
+	return m.trySave(ctx, req, lease.Session)
 }
 
 // trySave runs the rules for a save, starting from the revision of the view from, and under its lease if it has one.
 func (m *Manager) trySave(
 	ctx context.Context, req *rules.Proposal, from *Session,
-) (saved *storedRevision, _ rules.Verdict, err error) {
+) (saved *table.Entry, _ rules.Verdict, err error) {
 	req.Lock = rules.HeldLease{Token: req.Lease, Release: req.Release && req.Lease != 0}
 	if from.lease != nil {
-		if req.Lock, err = from.lease.beginSave(req.Release); err != nil {
+		if req.Lock, err = from.lease.BeginSave(req.Release); err != nil {
 			return nil, rules.Verdict{}, err
 		}
-		defer func() { from.lease.endSave(req.Release && saved != nil, err) }() // even if Change panics
+		defer func() { from.lease.EndSave(req.Release && saved != nil, err) }() // even if Change panics
 	}
 	// A lease does not prove that a revision is current, because another node may have taken the lease over. But a
 	// request that has changed nothing has no write to lose, so it need not confirm the revision with a store read.
 	trusted := from.lease != nil && !from.view.HasChanges() && req.ID == ""
-	base := entryOf(from.view.Base)
+	base := table.EntryOf(from.view.Base)
 	read := func(level Level) (rules.Fetched, error) {
-		records, err := m.sessions.reread(ctx, base, level)
+		records, err := m.Sessions.Reread(ctx, base, level)
 		if err != nil {
-			return records, goneIfNotFound(err)
+			return records, table.GoneIfNotFound(err)
 		}
-		base = entryOf(records.Chain[0])
+		base = table.EntryOf(records.Chain[0])
 		records.Current = records.Current || trusted
-		m.Locker().inspect(&records, req.Lock)
+		m.Locker().Inspect(&records, req.Lock)
 		return records, nil
 	}
-	decide := func(records rules.Fetched) (rules.Plan, error) { return m.rules().Save(records, req) }
-	p, saved, err := m.sessions.run(ctx, read, decide)
+	decide := func(records rules.Fetched) (rules.Plan, error) { return m.Rules().Save(records, req) }
+	p, saved, err := m.Sessions.Run(ctx, read, decide)
 	if err == nil && p.Repeated {
 		return nil, rules.Verdict{}, record.ErrApplied
 	}
 	if err == nil {
-		m.noteWrite(req, p, saved)
+		m.Reports.NoteWrite(req, p, saved)
 	}
 	return saved, p.Verdict, err
 }
 
 // lose is like [rules.Rules.Lose], and also lists the conflict. cause must not be nil.
 func (m *Manager) lose(req *rules.Proposal, cause error) error {
-	err := m.rules().Lose(req, cause)
-	m.NoteConflict(req.Response.Route, nil, err)
+	err := m.Rules().Lose(req, cause)
+	m.Reports.NoteConflict(req.Response.Route, nil, err)
 	return err
-}
-
-// awaitLock acquires the lock for a write that has found its session locked.
-func (m *Manager) awaitLock(ctx context.Context, req *rules.Proposal, opts LeaseOptions) (*Lease, error) {
-	if req.Snapshot != nil && req.Snapshot.VersionOnly {
-		// The holder is about to change the session. Ask for the snapshot now, or the request would have to wait twice.
-		return nil, rules.ErrOutdated
-	}
-	if req.BeforeWait != nil {
-		req.BeforeWait()
-	}
-	opts.Wait = req.Wait
-	opts.Lazy = true
-	opts.forWrite = true
-	return m.Locker().Acquire(ctx, req.View.ID, opts)
 }
 
 // Update loads a session and commits it with change as [rules.Request.Change]. If change fails on the latest revision,
@@ -148,12 +139,12 @@ func (m *Manager) Update(
 	if err != nil {
 		return nil, m.lose(&rules.Proposal{Login: Login{Request: req}}, err)
 	}
-	req.Visited = load.use().isFirstReturn(s.view.Base.Value) // the load's touch is only best effort
+	req.Visited = load.use().IsFirstReturn(s.view.Base.Value) // the load's touch is only best effort
 	saved, v, err := m.save(ctx, s, req)
 	if err != nil {
 		return nil, fmt.Errorf("saving the session: %w", err)
 	}
-	s.view.Rebase(forRules(saved))
+	s.view.Rebase(table.ForRules(saved))
 	s.view.LastSave = v.Result
 	return s, nil
 }
@@ -174,19 +165,14 @@ func rememberFailure(change func(*Session) error) func(*Session) error {
 
 // Settle waits until no node can serve what this node's writes have replaced. It takes a round trip, or up to three
 // seconds if a peer has just become unreachable, and fails only if ctx is done first.
-func (m *Manager) Settle(ctx context.Context) error { return m.records.Settle(ctx) }
+func (m *Manager) Settle(ctx context.Context) error { return m.Records.Settle(ctx) }
 
 // SettleSave is like Settle, but cannot be canceled. It also covers the versions before saved, which may be nil.
 func (m *Manager) SettleSave(saved *Session) {
 	// A retried save writes nothing, and the node that served its first attempt may have failed before it published the
 	// invalidation.
 	if saved != nil {
-		m.records.Publish(proto.Invalidate{Key: m.key(saved.ID()), Version: saved.Version()})
+		m.Records.Publish(proto.Invalidate{Key: m.Key(saved.ID()), Version: saved.Version()})
 	}
-	m.records.Propagate(true)
-}
-
-// ValidateDecoded applies [rules.Rules.ValidateDecoded] with the tenant's settings.
-func (m *Manager) ValidateDecoded(save rules.DecodedSave) (keys []string, _ rules.Result, err error) {
-	return m.rules().ValidateDecoded(save)
+	m.Records.Propagate(true)
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/locks"
 	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
@@ -55,7 +56,7 @@ func TestCommitNoOpDetectsLostLease(t *testing.T) {
 			o.Sticky, o.Gone = sticky, func(proto.Sender) bool { return true } // leases can be taken over immediately
 		}, func(t *testing.T, n *nodes) {
 			id := n.create(0, map[string]string{"x": "1"}).ID()
-			lease, err := n.all[0].Locker().Acquire(t.Context(), id, LeaseOptions{})
+			lease, err := n.all[0].Acquire(t.Context(), id, locks.Options{})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -66,8 +67,8 @@ func TestCommitNoOpDetectsLostLease(t *testing.T) {
 			if err := n.all[1].Commit(t.Context(), other, Request{}); err != nil {
 				t.Fatal(err)
 			}
-			set("1")(lease.Session())
-			err = n.all[0].Commit(t.Context(), lease.Session(), Request{Release: sticky})
+			set("1")(lease.Session)
+			err = n.all[0].Commit(t.Context(), lease.Session, Request{Release: sticky})
 			if !errors.Is(err, rules.ErrLockLost) {
 				t.Errorf("Commit() with sticky = %v: got %v, want ErrLockLost", sticky, err)
 			}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/sessiondb/locks"
 	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/serialtest"
@@ -125,7 +126,7 @@ func (b *serialBrowser) Begin(req serialtest.Request) serialtest.Session {
 	r.view = b.open(r.node, b.secrets[0])
 	if req.Locked {
 		var err error
-		if r.view, err = r.node.Locker().AcquireCookie(b.t.Context(), r.view.Token(), 0); err != nil {
+		if r.view, err = r.node.AcquireCookie(b.t.Context(), r.view.Token(), 0); err != nil {
 			b.t.Fatal(err)
 		}
 		r.lease = r.view.Held()
@@ -157,7 +158,7 @@ type serialRequest struct {
 	*serialBrowser
 	node     *Manager
 	view     *Session
-	lease    *Lease // nil unless the request is locked
+	lease    *locks.Lease // nil unless the request is locked
 	response rules.Response
 	refused  bool
 	position rules.Position   // of a remote request
@@ -202,7 +203,7 @@ func (r *serialRequest) Succeeded() bool { return !r.refused }
 func (r *serialRequest) End() {
 	r.save(r.response)
 	if r.lease != nil {
-		r.release(r.lease)
+		r.release(&Locked{Lease: r.lease})
 	}
 }
 

@@ -7,10 +7,12 @@ import (
 	"io"
 	"iter"
 	"sync"
-	"sync/atomic"
 	"time"
 
+	"klatch/internal/sessiondb/listeners"
+	"klatch/internal/sessiondb/locks"
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/sessiondb/table"
 	"klatch/proto"
 )
 
@@ -34,20 +36,18 @@ func JSON(text []byte) Value { return Value{Kind: proto.JSON, Data: text} }
 // Session is one request's view of a session. Changes are local to the view until [Manager.Commit] saves them. A
 // Session is safe for concurrent use, even during a save.
 type Session struct {
-	ended atomic.Pointer[storedRevision] // set to its base once KeepLatestAlive has found that its ID has ended
-
-	mu   sync.Mutex // guards the fields below; not held during a save, which works on a fork
-	late Callbacks  // set after the request's final save, to report late changes
+	mu   sync.Mutex   // guards the fields below; not held during a save, which works on a fork
+	late LateReporter // set after the request's final save, to report late changes
 	// remember marks the cookie as persistent. It is stored only in the cookie, not in the session.
 	remember bool
 	// firstReads backs view.Reads.Names, so that most requests allocate nothing for their reads.
 	firstReads [4]string
-	lease      *Lease // the request's lease, or nil
+	lease      *locks.Lease // the request's lease, or nil
 	view       rules.View
 }
 
-func view(entry *storedRevision) *Session {
-	return &Session{view: rules.NewView(forRules(entry))}
+func View(entry *table.Entry) *Session {
+	return &Session{view: rules.NewView(table.ForRules(entry))}
 }
 
 // Hide empties the view of a session that has ended, or that the request must not see. The view stands in for the
@@ -102,9 +102,12 @@ func Change(change func(*Session) error) func(rules.View) (rules.View, error) {
 	}
 }
 
+// LateReporter is notified of each change to a sealed view. Package session implements it.
+type LateReporter interface{ LateChange() }
+
 // Seal is called after the request's final save. Subsequent changes are reported to late, since they will not be saved.
 // Seal reports whether the view already has unsaved changes.
-func (s *Session) Seal(late Callbacks) (unsaved bool) {
+func (s *Session) Seal(late LateReporter) (unsaved bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.late = late
@@ -135,11 +138,11 @@ func (s *Session) Discard() (stored bool) {
 	return !s.view.IsNew()
 }
 
-// stored returns the revision that the view is based on, or nil if the session was never saved.
-func (s *Session) stored() *storedRevision {
+// Stored returns the revision that the view is based on, or nil if the session was never saved.
+func (s *Session) Stored() *table.Entry {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return entryOf(s.view.Base)
+	return table.EntryOf(s.view.Base)
 }
 
 // DropLease detaches a released lease from the view.
@@ -194,10 +197,10 @@ func (s *Session) Authenticate(presented Secret) bool {
 func (s *Session) Version() proto.Version { return s.Token().Version }
 
 // Created returns the session's creation time.
-func (s *Session) Created() time.Time { return s.baseRecord().Created }
+func (s *Session) Created() time.Time { return s.Record().Created }
 
 // LoggedIn returns the time of the last login, or Created if there was none.
-func (s *Session) LoggedIn() time.Time { return s.baseRecord().LoggedIn() }
+func (s *Session) LoggedIn() time.Time { return s.Record().LoggedIn() }
 
 // LastAccess returns when the session was last used. Not every access is stored, so it may lag by up to a tenth of the
 // idle timeout.
@@ -235,16 +238,16 @@ func (s *Session) SetTimeouts(idle, absolute time.Duration) error {
 }
 
 // User returns the session's user, or "" if it has none.
-func (s *Session) User() string { return s.baseRecord().User }
+func (s *Session) User() string { return s.Record().User }
 
 // Application returns the name of the session's application, or "" if it has none.
-func (s *Session) Application() string { return s.baseRecord().Application.String() }
+func (s *Session) Application() string { return s.Record().Application.String() }
 
 // Lease returns the lease that the session had when it was loaded, or nil. It may have expired. Do not modify it.
-func (s *Session) Lease() *proto.Lease { return s.baseRecord().Lease }
+func (s *Session) Lease() *proto.Lease { return s.Record().Lease }
 
 // Route returns the name of the node that last saved the session.
-func (s *Session) Route() string { return s.baseRecord().Route }
+func (s *Session) Route() string { return s.Record().Route }
 
 // Token returns the cookie's content. It includes the secret only if the session is new or authenticated. Do not send
 // the cookie if [Manager.Rotated] returns true, because the client already has a newer one.
@@ -268,8 +271,8 @@ func (s *Session) Remember(yes bool) (changed bool) {
 	return changed
 }
 
-// baseRecord returns the revision that the view is based on, without the unsaved changes.
-func (s *Session) baseRecord() *proto.Session {
+// Record returns the revision that the view is based on, without the unsaved changes.
+func (s *Session) Record() *proto.Session {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.view.Record
@@ -350,7 +353,7 @@ func (s *Session) Attributes() proto.Attributes {
 }
 
 // SavedBytes returns the size of the attributes before compression, without the unsaved changes.
-func (s *Session) SavedBytes() int { return s.baseRecord().Attributes.ExpandedSize() }
+func (s *Session) SavedBytes() int { return s.Record().Attributes.ExpandedSize() }
 
 // Keys returns the names of all attributes, sorted.
 func (s *Session) Keys() []string {
@@ -419,3 +422,38 @@ func (s *Session) Proof() string {
 	defer s.mu.Unlock()
 	return s.view.Proof()
 }
+
+// Listener returns the name of the queue that receives the session when it ends, or "" if there is none.
+func (s *Session) Listener() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.view.Listener()
+}
+
+// SetListener names the queue that receives the session when it ends. Like a timeout, it is saved by the next commit.
+func (s *Session) SetListener(name string) error {
+	if err := listeners.CheckName(name); err != nil {
+		return err
+	}
+	s.modify(func() { s.view.SetListener(name) })
+	return nil
+}
+
+// IsCurrent reports whether the view shows a live session that its request may change.
+func (s *Session) IsCurrent() bool {
+	return s.Saved() && !s.UnderOldID() && s.view.Access != rules.MayRead
+}
+
+// ChangedByActionSince reports whether an action has really changed the session after the given version.
+func (s *Session) ChangedByActionSince(version proto.Version) bool {
+	return s.Record().ActionChange > version
+}
+
+// Held returns the lease under which the view was loaded, or nil. Call it before the view is shared.
+func (s *Session) Held() *locks.Lease { return s.lease }
+
+// UnderOldID reports whether the ID of the view was no longer current at its last load or save.
+func (s *Session) UnderOldID() bool { return s.Record().End != nil }
+
+// Saved reports whether the session has ever been saved.
+func (s *Session) Saved() bool { return s.Stored() != nil }

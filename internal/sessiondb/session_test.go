@@ -63,7 +63,7 @@ func (n *nodes) publisher(self int) fake.Publisher {
 		last := len(n.all) - 1
 		for i, m := range n.all {
 			if i != self && !(n.apart.Load() && (i == last || self == last)) {
-				m.records.Apply(proto.Sender{Node: n.all[self].records.Node, Incarnation: n.all[self].records.Writer},
+				m.Records.Apply(proto.Sender{Node: n.all[self].Records.Node, Incarnation: n.all[self].Records.Writer},
 					item)
 			}
 		}
@@ -105,7 +105,7 @@ func newNodes(t *testing.T, configure func(*Options)) *nodes {
 func (n *nodes) close() {
 	for _, m := range n.all {
 		m.Close()
-		m.records.Close()
+		m.Records.Close()
 	}
 	if err := n.store.Close(); err != nil {
 		n.t.Error(err)
@@ -430,7 +430,7 @@ func TestCommitTooLargeKeepsOldContent(t *testing.T) {
 func TestLoadIsolatesCorruptRecord(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		corrupt, sound := n.create(0, map[string]string{"x": "0"}), n.create(0, map[string]string{"x": "0"})
-		key := n.all[0].key(corrupt.ID())
+		key := n.all[0].Key(corrupt.ID())
 		_, err := n.store.Store.Put(t.Context(), key, []byte("not a record"), store.PutOptions{TTL: time.Hour})
 		if err != nil {
 			t.Fatal(err)

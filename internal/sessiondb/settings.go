@@ -9,8 +9,10 @@ import (
 
 	"klatch/internal/clock"
 	"klatch/internal/record/quota"
+	"klatch/internal/sessiondb/locks"
 	"klatch/internal/sessiondb/races"
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/sessiondb/users"
 	"klatch/internal/setting"
 )
 
@@ -50,7 +52,7 @@ func (s *Settings) Table() []setting.Setting {
 			Value: setting.Size(&s.MaxBytes, 1<<10, rules.MaxSessionBytes),
 			Help:  "maximum size of a session in `bytes`, after compression"},
 		{Key: "session.per-user", Default: "1000", PerTenant: true, MustAgree: true,
-			Value: setting.Number(&s.MaxSessions, 1, 10_000),
+			Value: setting.Number(&s.MaxSessions, 1, users.MaxLimit),
 			Help:  "maximum `number` of sessions per user"},
 		{Key: "session.over-limit", Default: "drop-oldest", PerTenant: true, MustAgree: true,
 			Value: setting.Choice(&s.OverLimit, map[string]rules.OverLimit{
@@ -82,7 +84,7 @@ func (s *Settings) Table() []setting.Setting {
 			Help: "`mode` for the requests of one session: optimistic (concurrent) or exclusive (serialized)"},
 		{Key: "session.lock-wait", Default: "5s", PerTenant: true,
 			Only:  setting.GoAndAPI,
-			Value: setting.Duration(&s.LeaseWait, 0, MaxLeaseWait),
+			Value: setting.Duration(&s.LeaseWait, 0, locks.MaxWait),
 			Help:  "maximum `time` that a request waits for a session lock"},
 		{Key: "session.mode", Default: "non-sticky", PerTenant: true, MustAgree: true, Common: true,
 			Value: setting.Choice(&s.Sticky, map[string]bool{
@@ -111,19 +113,19 @@ func formatLifetime(d time.Duration) string {
 	return clock.FormatDuration(d)
 }
 
-func (s Settings) withDefaults() rules.Settings {
+func (s Settings) withDefaults() *rules.Settings {
 	s.Locking = cmp.Or(s.Locking, rules.Optimistic)
 	s.Conflict = cmp.Or(s.Conflict, rules.Merge)
 	s.Idle = cmp.Or(s.Idle, 30*time.Minute)
 	s.FirstIdle = cmp.Or(s.FirstIdle, 24*time.Hour)
 	s.Absolute = cmp.Or(s.Absolute, rules.Never)
-	s.MaxSessions = min(cmp.Or(s.MaxSessions, defaultMaxSessions), maxListed)
-	s.LeaseWait = cmp.Or(s.LeaseWait, rules.DefaultLeaseWait)
+	s.MaxSessions = min(cmp.Or(s.MaxSessions, users.DefaultLimit), users.MaxLimit)
+	s.LeaseWait = cmp.Or(s.LeaseWait, locks.DefaultWait)
 	s.MaxBytes = cmp.Or(s.MaxBytes, 1<<20)
 	if s.Independent == nil {
 		s.Independent = []string{"default"}
 	}
-	return rules.Settings(s)
+	return (*rules.Settings)(&s)
 }
 
 // scarceFirstIdle caps Settings.FirstIdle while space for sessions is running out. Clients that ignore cookies start a
@@ -132,15 +134,15 @@ const scarceFirstIdle = 10 * time.Minute
 
 // firstIdle returns the cap on the idle timeout of a new visitor's session, or zero for none.
 func (m *Manager) firstIdle() time.Duration {
-	return cmp.Or(m.firstIdleIfScarce(), max(m.settings.FirstIdle, 0))
+	return cmp.Or(m.firstIdleIfScarce(), max(m.Settings.FirstIdle, 0))
 }
 
 // firstIdleIfScarce is like firstIdle for a framework that has its own lifetimes. They stand while there is space.
 func (m *Manager) firstIdleIfScarce() time.Duration {
-	if !m.records.Quotas.Scarce(m.tenant, quota.Sessions) {
+	if !m.Records.Quotas.Scarce(m.Tenant, quota.Sessions) {
 		return 0
 	}
-	return m.Settings().ScarceFirstIdle()
+	return (*Settings)(m.Settings).ScarceFirstIdle()
 }
 
 // ScarceFirstIdle returns the cap on the idle timeout of a new guest while space is scarce, or zero for none.

@@ -5,7 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/sessiondb/locks"
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/sessiondb/users"
 )
 
 // TestTenantIsolation tries to access one tenant's session as another tenant, on nodes with and without it in their
@@ -14,7 +16,7 @@ func TestTenantIsolation(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Idle = time.Hour }, func(t *testing.T, n *nodes) {
 		owners, others := make([]*Manager, len(n.all)), make([]*Manager, len(n.all))
 		for i, m := range n.all {
-			owners[i], others[i] = m.Tenant("a", Settings{Idle: time.Minute}), m.Tenant("b", Settings{})
+			owners[i], others[i] = m.ForTenant("a", Settings{Idle: time.Minute}), m.ForTenant("b", Settings{})
 		}
 		s, err := owners[0].Create(t.Context(),
 			Draft{User: "ann", Attributes: map[string]Value{"k": JSON([]byte("1"))}})
@@ -24,29 +26,29 @@ func TestTenantIsolation(t *testing.T) {
 		if s.Idle() != time.Minute {
 			t.Errorf("Idle() = %s, want the tenant's 1m", s.Idle())
 		}
-		lease, err := owners[0].Locker().Acquire(t.Context(), s.ID(), LeaseOptions{})
+		lease, err := owners[0].Acquire(t.Context(), s.ID(), locks.Options{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, m := range append(others, n.all...) {
 			if _, err := m.Load(t.Context(), s.ID(), LoadOptions{}); !errors.Is(err, rules.ErrNotFound) {
-				t.Errorf("tenant %s: Load() = %v, want ErrNotFound", m.tenant, err)
+				t.Errorf("tenant %s: Load() = %v, want ErrNotFound", m.Tenant, err)
 			}
 			if _, err := m.Delete(t.Context(), s.ID()); err != nil {
-				t.Errorf("tenant %s: Delete() = %v, want nil", m.tenant, err)
+				t.Errorf("tenant %s: Delete() = %v, want nil", m.Tenant, err)
 			}
-			if err := m.Locker().Release(t.Context(), s.ID(), lease.token); !errors.Is(err, rules.ErrNotFound) {
-				t.Errorf("tenant %s: Release() = %v, want ErrNotFound", m.tenant, err)
+			if err := m.Locker().Release(t.Context(), s.ID(), lease.Session.Lease().Token); !errors.Is(err, rules.ErrNotFound) {
+				t.Errorf("tenant %s: Release() = %v, want ErrNotFound", m.Tenant, err)
 			}
-			if devices, err := m.Users().Devices(t.Context(), "ann"); err != nil || len(devices) != 0 {
-				t.Errorf("tenant %s: Devices() = %v, %v; want none", m.tenant, devices, err)
+			if devices, err := users.Of(m.Scope).Devices(t.Context(), "ann"); err != nil || len(devices) != 0 {
+				t.Errorf("tenant %s: Devices() = %v, %v; want none", m.Tenant, devices, err)
 			}
-			if _, err := m.Users().LogoutUser(t.Context(), "ann"); err != nil {
-				t.Errorf("tenant %s: LogoutUser() = %v, want nil", m.tenant, err)
+			if _, err := users.Of(m.Scope).LogoutUser(t.Context(), "ann"); err != nil {
+				t.Errorf("tenant %s: LogoutUser() = %v, want nil", m.Tenant, err)
 			}
 		}
-		lease.Session().Set("k", JSON([]byte("2")))
-		if err := owners[0].Commit(t.Context(), lease.Session(), Request{Release: true}); err != nil {
+		lease.Session.Set("k", JSON([]byte("2")))
+		if err := owners[0].Commit(t.Context(), lease.Session, Request{Release: true}); err != nil {
 			t.Errorf("Commit() by the owning tenant = %v, want nil", err)
 		}
 		if _, err := owners[1].Load(t.Context(), s.ID(), LoadOptions{}); err != nil {
@@ -59,18 +61,18 @@ func TestTenantIsolation(t *testing.T) {
 // settings of the session's tenant.
 func TestLeaseHandOffUsesTenantSettings(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
-		first, second := n.all[0].Tenant("a", Settings{Sticky: true}), n.all[1].Tenant("a", Settings{Sticky: true})
+		first, second := n.all[0].ForTenant("a", Settings{Sticky: true}), n.all[1].ForTenant("a", Settings{Sticky: true})
 		s, err := first.Create(t.Context(), Draft{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		for i, m := range []*Manager{first, second} {
-			lease, err := m.Locker().Acquire(t.Context(), s.ID(), LeaseOptions{})
+			lease, err := m.Acquire(t.Context(), s.ID(), locks.Options{})
 			if err != nil {
 				t.Fatal(err)
 			}
-			if route := lease.Session().Route(); route != m.records.Node {
-				t.Errorf("request %d: Route() = %s, want %s", i, route, m.records.Node)
+			if route := lease.Session.Route(); route != m.Records.Node {
+				t.Errorf("request %d: Route() = %s, want %s", i, route, m.Records.Node)
 			}
 			if err := lease.Release(t.Context()); err != nil {
 				t.Fatal(err)

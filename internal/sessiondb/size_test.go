@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"klatch/internal/budget"
+	"klatch/internal/sessiondb/locks"
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/storage/monitor"
 	"klatch/internal/testkit/payload"
 	"klatch/proto"
 )
@@ -74,7 +76,7 @@ func TestFullSessionCanLogInShrinkAndLogOut(t *testing.T) {
 					id := n.createWith(view)
 					n.fill(id)
 					m := n.all[1]
-					m.settings.MaxBytes = limit
+					m.Settings.MaxBytes = limit
 					err := n.trySet(1, id, "n", digits(1))
 					want := fmt.Sprintf(`"view" (%d bytes), "filler" (`, len(view.Data))
 					if !errors.Is(err, rules.ErrTooLarge) || !strings.Contains(err.Error(), want) ||
@@ -175,7 +177,7 @@ func TestUpdateLeavesNothingExpanded(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		const size = 1 << 20
 		id := n.createWith(digits(size))
-		_, _, err := n.all[0].Locker().AcquireForClient(t.Context(), id, LeaseOptions{TTL: 2 * time.Second})
+		_, _, err := n.all[0].AcquireForClient(t.Context(), id, locks.Options{TTL: 2 * time.Second})
 		n.succeed(nil, err)
 		n.succeed(n.all[1].Update(t.Context(), id, LoadOptions{}, Request{}, func(s *Session) error {
 			view, _ := s.Peek("view")
@@ -206,7 +208,7 @@ func TestQuotaCountsStoredBytesAndCacheExpandedOnes(t *testing.T) {
 		if r.Weight() > 4<<10 || r.Size() < 2<<20 {
 			t.Errorf("%d bytes of quota and %d of memory, want under 4 KiB and over 2 MiB", r.Weight(), r.Size())
 		}
-		records := n.all[2].records
+		records := n.all[2].Records
 		n.succeed(nil, records.Prefetch(t.Context(), []proto.Key{r.Key}))
 		if _, cached := records.Served(r.Key); cached {
 			t.Error("the session was prefetched, want it to count as oversized")
@@ -218,17 +220,17 @@ func TestExpansionNeedsMemoryExceptForLogout(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.createWith(digits(3 << 20))
 		m := n.all[1]
-		for m.records.ReserveBytes(t.Context(), &budget.Reservation{Account: m.tenant}, 1<<20) == nil {
+		for m.Records.ReserveBytes(t.Context(), &budget.Reservation{Account: m.Tenant}, 1<<20) == nil {
 			continue
 		}
 		if _, err := m.Load(t.Context(), id, LoadOptions{}); !errors.Is(err, budget.ErrExhausted) {
 			t.Errorf("Load() = %v, want ErrExhausted", err)
 		}
-		_, _, err := m.Locker().AcquireForClient(t.Context(), id, LeaseOptions{})
+		_, _, err := m.AcquireForClient(t.Context(), id, locks.Options{})
 		if !errors.Is(err, budget.ErrExhausted) {
 			t.Errorf("AcquireForClient() = %v, want ErrExhausted", err)
 		}
-		n.succeed(m.Load(ForLogout(t.Context()), id, LoadOptions{}))
+		n.succeed(m.Load(monitor.ForLogout(t.Context()), id, LoadOptions{}))
 		n.succeed(m.Delete(t.Context(), id))
 	})
 }
@@ -243,7 +245,7 @@ func TestListenerReceivesCompressedSession(t *testing.T) {
 		if len(claims) != 1 {
 			t.Fatalf("got %d claims, want 1", len(claims))
 		}
-		if got, _ := claims[0].Session.Peek("view"); !bytes.Equal(got.Data, want) {
+		if got, _ := View(claims[0].Last).Peek("view"); !bytes.Equal(got.Data, want) {
 			t.Errorf("the claim has %.40q, want %.40q", got.Data, want)
 		}
 	})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/locks"
 	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
@@ -42,8 +43,8 @@ func TestStatsCountLiveSessionsOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 		expect("after a logout", 3)
-		m.records.Apply(proto.Sender{Node: "n2", Incarnation: 2},
-			proto.Invalidate{Key: m.key(made[1].ID()), Version: made[1].Version() + 1})
+		m.Records.Apply(proto.Sender{Node: "n2", Incarnation: 2},
+			proto.Invalidate{Key: m.Key(made[1].ID()), Version: made[1].Version() + 1})
 		expect("after a write of another node", 2)
 		made[2].Set("x", Bytes([]byte("y")))
 		if err := m.Commit(t.Context(), made[2], Request{}); err != nil {
@@ -70,25 +71,25 @@ func TestStatsReportLockWaits(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		first, err := m.Locker().Acquire(t.Context(), s.ID(), LeaseOptions{})
+		first, err := m.Acquire(t.Context(), s.ID(), locks.Options{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		if waited := m.Stats().WaitedInQueue; waited.Count != 0 {
 			t.Errorf("got %d waits for an unlocked session, want 0", waited.Count)
 		}
-		_, err = m.Locker().Acquire(t.Context(), s.ID(), LeaseOptions{Wait: 2 * time.Second})
+		_, err = m.Acquire(t.Context(), s.ID(), locks.Options{Wait: 2 * time.Second})
 		if !errors.Is(err, rules.ErrLocked) {
 			t.Fatal(err)
 		}
 		if err := first.Release(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		token, _, err := m.Locker().AcquireForClient(t.Context(), s.ID(), LeaseOptions{})
+		token, _, err := m.AcquireForClient(t.Context(), s.ID(), locks.Options{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, err = m.Locker().Acquire(t.Context(), s.ID(), LeaseOptions{Wait: 3 * time.Second})
+		_, err = m.Acquire(t.Context(), s.ID(), locks.Options{Wait: 3 * time.Second})
 		if !errors.Is(err, rules.ErrLocked) {
 			t.Fatal(err)
 		}
@@ -107,11 +108,11 @@ func TestStatsDoNotCountShortWaitsAsRefused(t *testing.T) {
 	for wait, want := range map[time.Duration]uint64{2 * time.Second: 0, 13 * time.Second: 1, 0: 1} {
 		onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 			id := n.create(0, nil).ID()
-			lease, err := n.all[0].Locker().Acquire(t.Context(), id, LeaseOptions{})
+			lease, err := n.all[0].Acquire(t.Context(), id, locks.Options{})
 			n.succeed(nil, err)
 			defer lease.Release(t.Context())
 			for node, m := range n.all[:2] {
-				_, _, err := m.Locker().AcquireForClient(t.Context(), id, LeaseOptions{Wait: wait})
+				_, _, err := m.AcquireForClient(t.Context(), id, locks.Options{Wait: wait})
 				if got := m.Stats().LeasesRefused; got != want || !errors.Is(err, rules.ErrLocked) {
 					t.Errorf("node %d, wait %s: %v and %d refused, want ErrLocked and %d", node, wait, err, got, want)
 				}

@@ -21,7 +21,7 @@ func TestLoginWaitingForLockDoesNotFollowRotation(t *testing.T) {
 			}
 		})
 		synctest.Wait()
-		victim := lease.Session()
+		victim := lease.Session
 		n.authenticate(victim)
 		victim.Set("card", Bytes([]byte("4000")))
 		if _, err := n.all[0].Rotate(t.Context(), victim, Login{User: "ann"}); err != nil {

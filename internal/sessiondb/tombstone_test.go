@@ -27,7 +27,7 @@ func TestTombstoneBlocksLateCreate(t *testing.T) {
 			t.Errorf("delayed write = %v, want ErrConflict", err)
 		}
 		var found []string
-		err := n.all[2].List(t.Context(), func(s *Session) error { found = append(found, s.ID()); return nil })
+		err := list(t.Context(), n.all[2], func(s *Session) error { found = append(found, s.ID()); return nil })
 		if err != nil || !slices.Equal(found, []string{made.ID()}) {
 			t.Errorf("sessions %v, %v, want only %s", found, err, made.ID())
 		}

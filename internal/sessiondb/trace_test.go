@@ -11,7 +11,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/sessiondb/locks"
+	"klatch/internal/sessiondb/logoutall"
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/sessiondb/users"
 	"klatch/internal/testkit/tracetest"
 )
 
@@ -148,14 +151,14 @@ func (s *story) runOnCluster(c storyCommand) (_ *Session, err error) {
 		}
 		time.Sleep(duration)
 	case "logout-all":
-		_, err = node.LogoutAll(ctx)
+		_, err = logoutall.Of(node.Scope).LogoutAll(ctx)
 	case "strict":
 		for _, m := range s.all {
-			m.settings.Conflict = rules.Strict
+			m.Settings.Conflict = rules.Strict
 		}
 	case "stop-cleanup":
 		for _, m := range s.all {
-			m.sessions.cleanups.Close()
+			m.Sessions.Cleanups.Close()
 		}
 	default:
 		s.t.Fatalf("unknown command %q", c.verb)
@@ -214,10 +217,10 @@ func (s *story) runInRequest(r *storyRequest, c storyCommand) (_ *Session, err e
 		_, err = r.node.DeleteWith(ctx, r.view.ID(), rules.DeleteOptions{Proof: r.view.Proof()})
 		return nil, err
 	case "revoke":
-		_, err = r.node.Users().LogoutUserFor(ctx, c.argument, r.view.Proof())
+		_, err = users.Of(r.node.Scope).LogoutUserFor(ctx, c.argument, r.view.Proof())
 		return nil, err
 	case "lock":
-		_, _, err = r.node.Locker().AcquireForClient(ctx, r.view.ID(), LeaseOptions{})
+		_, _, err = r.node.AcquireForClient(ctx, r.view.ID(), locks.Options{})
 		return nil, err
 	default:
 		s.t.Fatalf("unknown command %q in request %s", c.verb, c.request)

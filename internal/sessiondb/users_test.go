@@ -12,6 +12,7 @@ import (
 
 	"klatch/internal/record"
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/sessiondb/users"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
@@ -29,7 +30,7 @@ func (n *nodes) login(node int, name, label string) *Session {
 // devices returns the IDs of a user's sessions, as listed by a node.
 func (n *nodes) devices(node int, name string) (ids []string) {
 	n.t.Helper()
-	devices, err := n.all[node].Users().Devices(n.t.Context(), name)
+	devices, err := users.Of(n.all[node].Scope).Devices(n.t.Context(), name)
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -42,7 +43,7 @@ func (n *nodes) devices(node int, name string) (ids []string) {
 // listed returns the number of sessions in a user's record, including expired ones.
 func (n *nodes) listed(name string) int {
 	n.t.Helper()
-	p, err := n.all[0].Users().get(n.t.Context(), name, Latest)
+	p, err := users.Of(n.all[0].Scope).Get(n.t.Context(), name, Latest)
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -51,7 +52,7 @@ func (n *nodes) listed(name string) int {
 
 func (n *nodes) logoutUser(node int, name string) {
 	n.t.Helper()
-	if _, err := n.all[node].Users().LogoutUser(n.t.Context(), name); err != nil {
+	if _, err := users.Of(n.all[node].Scope).LogoutUser(n.t.Context(), name); err != nil {
 		n.t.Fatal(err)
 	}
 }
@@ -74,7 +75,7 @@ func TestLogoutUserEndsEverySession(t *testing.T) {
 			inFlight[i] = n.load(i%3, sessions[i].ID())
 			inFlight[i].Set("x", Bytes([]byte("late")))
 		}
-		n.all[1].sessions.cleanups.Close() // which would write the tombstones
+		n.all[1].Sessions.Cleanups.Close() // which would write the tombstones
 		writes := n.store.Succeeded(fake.Put)
 		n.logoutUser(1, "ann")
 		if writes := n.store.Succeeded(fake.Put) - writes; writes != 1 {
@@ -191,7 +192,7 @@ func TestUserIndexListsRotatedSessionOnce(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		s := n.login(0, "ann", "phone")
 		n.rotate(1, s)
-		devices, err := n.all[2].Users().Devices(t.Context(), "ann")
+		devices, err := users.Of(n.all[2].Scope).Devices(t.Context(), "ann")
 		if err != nil || len(devices) != 1 || devices[0].ID != s.ID() || devices[0].Label != "phone" {
 			t.Errorf("Devices() = %+v, %v; want only the rotated session", devices, err)
 		}
@@ -297,7 +298,7 @@ func TestUserIndexRepairsList(t *testing.T) {
 func TestDevicesSurvivesCorruptSession(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		corrupt, other := n.login(0, "ann", ""), n.login(0, "ann", "")
-		_, err := n.store.Store.Put(t.Context(), n.all[0].key(corrupt.ID()), []byte("junk"),
+		_, err := n.store.Store.Put(t.Context(), n.all[0].Key(corrupt.ID()), []byte("junk"),
 			store.PutOptions{CAS: store.Any, TTL: store.Forever})
 		if err != nil {
 			t.Fatal(err)
@@ -317,7 +318,7 @@ func TestUserIndexRecoversFromCorruptRecord(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 				revoked := n.login(0, "ann", "phone")
-				key := n.all[0].key(revoked.ID())
+				key := n.all[0].Key(revoked.ID())
 				record, err := n.store.Store.Get(t.Context(), key)
 				if err != nil {
 					t.Fatal(err)
@@ -326,8 +327,8 @@ func TestUserIndexRecoversFromCorruptRecord(t *testing.T) {
 				synctest.Wait()
 				living := n.login(0, "ann", "phone")
 				for key, value := range map[proto.Key][]byte{
-					key:                         record.Value,
-					n.all[0].Users().key("ann"): []byte("not a record"),
+					key:                     record.Value,
+					n.all[0].UserKey("ann"): []byte("not a record"),
 				} {
 					_, err := n.store.Store.Put(t.Context(), key, value, store.PutOptions{TTL: time.Hour})
 					if err != nil {
@@ -335,7 +336,7 @@ func TestUserIndexRecoversFromCorruptRecord(t *testing.T) {
 					}
 				}
 				for _, m := range n.all {
-					m.records.RaiseBarrier()
+					m.Records.RaiseBarrier()
 				}
 				time.Sleep(time.Second)
 				n.expectGone(2, living.ID())
@@ -360,12 +361,12 @@ func TestUserIndexRecoversFromCorruptRecord(t *testing.T) {
 func TestUserIndexDefaultLimit(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		oldest := n.login(0, "ann", "")
-		for range defaultMaxSessions {
+		for range users.DefaultLimit {
 			n.login(0, "ann", "")
 		}
 		synctest.Wait()
-		if got := n.listed("ann"); got != defaultMaxSessions {
-			t.Errorf("%d sessions are listed, want %d", got, defaultMaxSessions)
+		if got := n.listed("ann"); got != users.DefaultLimit {
+			t.Errorf("%d sessions are listed, want %d", got, users.DefaultLimit)
 		}
 		n.expectGone(1, oldest.ID())
 	})

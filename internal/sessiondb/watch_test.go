@@ -3,6 +3,7 @@ package sessiondb
 import (
 	"context"
 	"errors"
+	"reflect"
 	"testing"
 	"time"
 )
@@ -12,10 +13,10 @@ func TestWatchUnregistersWhenItEnds(t *testing.T) {
 		s := n.login(0, "ann", "")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if err := n.all[0].Watch(ctx, s.ID(), s, false); !errors.Is(err, context.DeadlineExceeded) {
+		if err := n.all[0].InFlight.Watch(ctx, n.all[0].Key(s.ID()), s.Record(), false); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("Watch() = %v, want DeadlineExceeded", err)
 		}
-		if left := len(n.all[0].sessions.watches.byKey); left != 0 {
+		if left := reflect.ValueOf(&n.all[0].Sessions.Wakeups).Elem().FieldByName("byKey").Len(); left != 0 {
 			t.Errorf("%d keys are still watched, want 0", left)
 		}
 	})

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"klatch/internal/config"
+	"klatch/internal/sessiondb/replay"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/logouts"
 	"klatch/internal/testkit/moduletest"
@@ -102,6 +103,6 @@ func keepLogouts(t *testing.T, settings map[string]string, kinds []logouts.Kind)
 		}
 		return bystander.Check(n.Sessions(), true)
 	})
-	noError(t, n.Sessions().ReplayLogouts(t.Context()))
+	noError(t, replay.Of(n.Sessions().Scope).Run(t.Context()))
 	expect(true)
 }

@@ -34,6 +34,7 @@ import (
 	"klatch/internal/node/timeline"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/users"
 	"klatch/internal/telemetry/vitals"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
@@ -100,7 +101,7 @@ func (f *fakeCluster) ByName(name string) (*api.Tenant, error) {
 	name = cmp.Or(name, proto.DefaultTenant)
 	tenant := &api.Tenant{Name: name, Space: name, Sessions: *f.sessions}
 	if name != proto.DefaultTenant {
-		tenant.Sessions = *f.sessions.Tenant(name, sessiondb.Settings{})
+		tenant.Sessions = *f.sessions.ForTenant(name, sessiondb.Settings{})
 	}
 	return tenant, nil
 }
@@ -418,7 +419,7 @@ func TestSessionsPageEndsUserSessions(t *testing.T) {
 	b := open(t, server)
 	b.expect("/sessions?user=bob", "Sessions of bob", "No sessions match.")
 	b.expect("/sessions?user=ann", "Sessions of ann", "phone", "laptop", "Log out everywhere")
-	devices, err := f.sessions.Users().Devices(t.Context(), "ann")
+	devices, err := users.Of(f.sessions.Scope).Devices(t.Context(), "ann")
 	if err != nil {
 		t.Fatal(err)
 	}

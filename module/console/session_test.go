@@ -11,6 +11,7 @@ import (
 
 	"klatch/internal/access"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/locks"
 )
 
 // logInAnn creates a session for the user ann in the default tenant.
@@ -63,7 +64,7 @@ func TestShowAttributesIsAudited(t *testing.T) {
 func TestSessionShowsLockHolder(t *testing.T) {
 	f, server, _ := start(t, "")
 	id := f.logInAnn(t).ID()
-	lease, err := f.sessions.Locker().Acquire(t.Context(), id, sessiondb.LeaseOptions{})
+	lease, err := f.sessions.Acquire(t.Context(), id, locks.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}

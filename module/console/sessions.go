@@ -12,7 +12,11 @@ import (
 	"klatch/internal/node"
 	"klatch/internal/record/pager"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/browse"
+	"klatch/internal/sessiondb/logoutall"
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/sessiondb/users"
+	"klatch/internal/storage/monitor"
 	"klatch/store"
 )
 
@@ -61,9 +65,9 @@ func listSessions(r page.Request) (any, error) {
 		return sessionsPage{NoMatch: true}, nil
 	}
 	shown := sessionsPage{Cursor: r.Query.Get("cursor"), User: r.Query.Get("user")}
-	shown.Application = sessions.Application().Name()
+	shown.Application = sessions.Application.Name()
 	paging := pager.Paging{Cursor: shown.Cursor}
-	shown.Page, err = admin.ListSessions(r.Context(), sessions, sessiondb.Filter{User: shown.User}, paging)
+	shown.Page, err = admin.ListSessions(r.Context(), sessions, browse.Filter{User: shown.User}, paging)
 	return shown, err
 }
 
@@ -98,7 +102,7 @@ func match(r page.Request, tenant *node.Tenant, text string) (string, error) {
 	case id != "":
 		return "/sessions/detail?" + url.Values{"id": {id}, "tenant": {tenant.Name}}.Encode(), nil
 	}
-	switch devices, err := tenant.Sessions.Users().Devices(r.Context(), text); {
+	switch devices, err := users.Of(tenant.Sessions.Scope).Devices(r.Context(), text); {
 	case len(devices) > 0:
 		filters.Set("user", text)
 		return "/sessions?" + filters.Encode(), nil
@@ -137,7 +141,7 @@ func sessionIn(r page.Request, tenant *node.Tenant, text string) (string, error)
 		}
 	}
 	if short, ok := rules.ParseShortID(value); ok {
-		found, err := tenant.Sessions.Browse(r.Context(), sessiondb.Filter{IDPrefix: short}, pager.Paging{Limit: 1})
+		found, err := browse.Of(tenant.Sessions.Scope).Page(r.Context(), browse.Filter{IDPrefix: short}, pager.Paging{Limit: 1})
 		if err != nil || len(found.Items) == 0 {
 			return "", err
 		}
@@ -169,9 +173,9 @@ func endSessions(r page.Request) (page.Plan, error) {
 		Do:      "Log out everywhere",
 		Done:    fmt.Sprintf("The sessions of %.64q in the tenant %q have ended.", user, tenant.Name),
 		Subject: fmt.Sprintf("all sessions of %.256q", user),
-		Run:     func() (string, error) { return r.Receipt(sessions.Users().LogoutUser(r.Context(), user)) },
+		Run:     func() (string, error) { return r.Receipt(users.Of(sessions.Scope).LogoutUser(r.Context(), user)) },
 	}
-	if name := sessions.Application().Name(); name != "" {
+	if name := sessions.Application.Name(); name != "" {
 		p.Title = fmt.Sprintf("Log out %.64q everywhere in %.64q?", user, name)
 		p.Text = "This user's sessions in this application end on all nodes, and so do those without an application. " +
 			"Changes that were not saved are lost."
@@ -195,7 +199,7 @@ func logoutAll(r page.Request) (page.Plan, error) {
 		Done:    fmt.Sprintf("All sessions of the tenant %q have ended.", tenant.Name),
 		Subject: "all sessions",
 		Run: func() (string, error) {
-			receipt, err := r.Receipt(tenant.Sessions.LogoutAll(r.Context()))
+			receipt, err := r.Receipt(logoutall.Of(tenant.Sessions.Scope).LogoutAll(r.Context()))
 			return receipt + " " + admin.RedisSessionsRemain, err
 		},
 	}, nil
@@ -209,7 +213,7 @@ func endSession(r page.Request, tenant *node.Tenant, id string) (page.Plan, erro
 		Subject: "session " + id,
 		Run:     func() (string, error) { return r.Receipt(tenant.Sessions.Delete(r.Context(), id)) },
 	}
-	ctx := sessiondb.ForLogout(r.Context())
+	ctx := monitor.ForLogout(r.Context())
 	s, err := tenant.Sessions.Load(ctx, id, sessiondb.LoadOptions{Level: sessiondb.Latest, Passive: true})
 	switch {
 	case errors.Is(err, rules.ErrCorrupt):

@@ -113,7 +113,7 @@ func (c *commit) validateRenewal(previous loadedSession) error {
 		return nil
 	}
 	result, err := c.validateTransition(previous, previous.last)
-	c.db.NoteConflict(unknownRoute, &result, err)
+	c.db.Reports.NoteConflict(unknownRoute, &result, err)
 	return err
 }
 
@@ -143,7 +143,7 @@ func (c *commit) validateTransition(known loadedSession, last *sessiondb.Session
 		// conflict only by restoring a value that another request has removed.
 		save.Conflict = rules.Merge
 	}
-	_, result, err := c.db.ValidateDecoded(save)
+	_, result, err := c.db.Rules().ValidateDecoded(save)
 	if submittedTwice {
 		return rules.Result{}, err
 	}
@@ -164,16 +164,16 @@ func (e *refusedError) Unwrap() error { return e.error }
 func (c *commit) save(ctx context.Context) error {
 	result, err := c.trySave(ctx, rules.Response{Route: unknownRoute})
 	if _, lost := errors.AsType[*rules.RaceError](err); !lost {
-		c.db.NoteConflict(unknownRoute, &result, err)
+		c.db.Reports.NoteConflict(unknownRoute, &result, err)
 		return err
 	}
 	c.turns.Failed(idOf(c.known.token), err)
 	// The conflict is counted when ErrorFunc repeats the commit, or else when the request ends.
-	cancelCount := context.AfterFunc(ctx, func() { c.db.NoteConflict(unknownRoute, &result, err) })
+	cancelCount := context.AfterFunc(ctx, func() { c.db.Reports.NoteConflict(unknownRoute, &result, err) })
 	return &refusedError{err, func(response rules.Response) error {
 		result, err := c.trySave(ctx, response)
 		if cancelCount() {
-			c.db.NoteConflict(response.Route, &result, err)
+			c.db.Reports.NoteConflict(response.Route, &result, err)
 		}
 		return err
 	}}
@@ -190,7 +190,7 @@ func (c *commit) lose(response rules.Response, cause error) error {
 	if err != nil {
 		return err
 	}
-	_, _, err = c.db.ValidateDecoded(rules.DecodedSave{
+	_, _, err = c.db.Rules().ValidateDecoded(rules.DecodedSave{
 		Snapshot: snapshot.values, Own: c.own.values, Response: response, Lost: cause,
 	})
 	return err
@@ -232,7 +232,7 @@ func (c *commit) isRealAction() bool {
 		return false
 	}
 	snapshot, err := c.store.decode(c.known.content)
-	return err != nil || c.db.ChangesReally(snapshot.values, c.own.values)
+	return err != nil || c.db.Rules().ChangesReally(snapshot.values, c.own.values)
 }
 
 func (c *commit) changesNothing() bool {
@@ -274,7 +274,7 @@ func (c *commit) apply(current *sessiondb.Session, response rules.Response) (app
 	}
 	var result applied
 	var keys []string
-	keys, result.Result, result.refusal = c.db.ValidateDecoded(rules.DecodedSave{
+	keys, result.Result, result.refusal = c.db.Rules().ValidateDecoded(rules.DecodedSave{
 		Snapshot: snapshot.values, Own: c.own.values, Latest: latest.values, Version: current.Version(),
 		Response: response, Action: c.turns.IsAction(), InTurn: c.turns.InTurn(current.ID()),
 		AfterAction: current.ChangedByActionSince(c.known.version),

@@ -13,7 +13,9 @@ import (
 	upstream "github.com/alexedwards/scs/v2"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/browse"
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/sessiondb/table"
 	"klatch/internal/sessionhttp"
 	"klatch/session"
 )
@@ -259,7 +261,8 @@ func (s *Store) AllCtx(ctx context.Context) (map[string][]byte, error) {
 		return nil, err
 	}
 	all := map[string][]byte{}
-	err = db.List(ctx, func(found *sessiondb.Session) error {
+	err = browse.Of(db.Scope).List(ctx, func(entry *table.Entry) error {
+		found := sessiondb.View(entry)
 		if stored, ok := found.Get(contentName); ok {
 			all[idMark+found.ID()] = stored.Data
 		}

@@ -6,6 +6,7 @@ import (
 
 	"klatch/internal/sessiondb"
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/storage/monitor"
 	"klatch/session"
 )
 
@@ -72,7 +73,7 @@ func (c *commit) loadLatest(ctx context.Context) (*sessiondb.Session, error) {
 // deleted instead, because a logout must never be lost. The save fails, for example, if a thief with a copy of the
 // cookie has just renewed the token.
 func (c *commit) logOut(ctx context.Context) error {
-	ctx = sessiondb.ForLogout(ctx)
+	ctx = monitor.ForLogout(ctx)
 	err := c.setUser(ctx)
 	if err == nil {
 		return nil
@@ -117,7 +118,7 @@ func (c *commit) setUser(ctx context.Context) error {
 	if _, err := c.db.SetUser(ctx, current, login); err != nil {
 		return err
 	}
-	c.db.NoteConflict(unknownRoute, &result, nil)
+	c.db.Reports.NoteConflict(unknownRoute, &result, nil)
 	c.remember(ctx, current)
 	return nil
 }

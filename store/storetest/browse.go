@@ -10,6 +10,7 @@ import (
 	"klatch/internal/record/pager"
 	"klatch/internal/secret"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/browse"
 	"klatch/internal/storage/encryption"
 	"klatch/internal/testkit/fake"
 	"klatch/store"
@@ -60,20 +61,20 @@ func (s *suite) browseSessions(engine *record.Engine) {
 	all, err := sessiondb.New(sessiondb.Options{Records: engine})
 	s.must(err)
 	defer all.Close()
-	sessions := all.Tenant(s.tenant, sessiondb.Settings{})
-	want := map[sessiondb.Filter][]string{}
+	sessions := all.ForTenant(s.tenant, sessiondb.Settings{})
+	want := map[browse.Filter][]string{}
 	for _, user := range []string{"", "ann", "ann", "ann", "bob"} {
 		created, err := sessions.Create(s.ctx, sessiondb.Draft{User: user})
 		s.must(err)
 		id := created.ID()
-		for _, filter := range slices.Compact([]sessiondb.Filter{{}, {User: user}, {IDPrefix: id[:12]}}) {
+		for _, filter := range slices.Compact([]browse.Filter{{}, {User: user}, {IDPrefix: id[:12]}}) {
 			want[filter] = append(want[filter], id)
 		}
 	}
 	for filter, ids := range want {
 		slices.Sort(ids)
 		s.wantsPages(fmt.Sprintf("sessions with %+v", filter), ids, func(p pager.Paging) (ids []string, _ string) {
-			page, err := sessions.Browse(s.ctx, filter, p)
+			page, err := browse.Of(sessions.Scope).Page(s.ctx, filter, p)
 			s.must(err)
 			for _, found := range page.Items {
 				ids = append(ids, found.ID)

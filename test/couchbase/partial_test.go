@@ -9,6 +9,7 @@ import (
 
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/logoutall"
 	"klatch/internal/sessiondb/rules"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"
@@ -84,7 +85,7 @@ func TestEpochIsCurrentWhileItsServerIsDown(t *testing.T) {
 		}
 		cluster.SetLag(0, time.Hour)
 		other, _ := startSessions(t, s, 2)
-		if _, err := other.LogoutAll(t.Context()); err != nil {
+		if _, err := logoutall.Of(other.Scope).LogoutAll(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		crashServerOf(t, cluster, s, epochKey)

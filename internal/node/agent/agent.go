@@ -99,7 +99,7 @@ func (a *Agent) Run(ctx context.Context) {
 	defer searching.Wait()
 	searching.Go(func() {
 		findAll := func(queries []races.Query) [][]races.Write { return a.findWrites(ctx, queries) }
-		for a.Sessions.Rivals().Resolve(ctx.Done(), findAll) {
+		for a.Sessions.Reports.Rivals.Resolve(ctx.Done(), findAll) {
 			continue
 		}
 	})
@@ -126,13 +126,13 @@ func (a *Agent) Register(mux *cluster.Mux) {
 	cluster.Handle(mux, CachesMethod, a.caches)
 	cluster.Handle(mux, LogLevelMethod, a.setLogLevel)
 	cluster.Handle(mux, ConflictsMethod, func(_ context.Context, space string) ([]races.Entry, error) {
-		return a.Sessions.Conflicts(space), nil
+		return a.Sessions.Reports.Conflicts(space), nil
 	})
 	cluster.Handle(mux, WaitsMethod, func(_ context.Context, space string) ([]races.Waiting, error) {
-		return a.Sessions.Waits(space), nil
+		return a.Sessions.Reports.Waits(space, a.Sessions.Turns), nil
 	})
 	cluster.Handle(mux, WritesMethod, func(_ context.Context, queries []races.Query) ([]races.Write, error) {
-		return a.Sessions.Rivals().Find(queries), nil
+		return a.Sessions.Reports.Rivals.Find(queries), nil
 	})
 	cluster.Handle(mux, DrainMethod, func(_ context.Context, r DrainRequest) (struct{}, error) {
 		a.Node.Drain(!r.Now)

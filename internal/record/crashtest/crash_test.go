@@ -13,7 +13,9 @@ import (
 	"klatch/internal/document"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/locks"
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/sessiondb/users"
 	"klatch/internal/testkit/crash"
 	"klatch/internal/testkit/fake"
 	"klatch/store/intent"
@@ -157,14 +159,14 @@ func (w *world) changeSession() {
 	case s.Lease() != nil:
 		err = w.sessions.Commit(ctx, s, sessiondb.Request{Lease: s.Lease().Token, Release: true})
 	case choice == 0:
-		_, _, err = w.sessions.Locker().AcquireForClient(ctx, s.ID(), sessiondb.LeaseOptions{TTL: 5 * time.Minute})
+		_, _, err = w.sessions.AcquireForClient(ctx, s.ID(), locks.Options{TTL: 5 * time.Minute})
 	case choice == 1:
 		_, err = w.sessions.Rotate(ctx, s, sessiondb.Login{User: user})
 		*cookie = s.Token().Secret
 	case choice == 2:
 		_, err = w.sessions.Delete(ctx, s.ID())
 	case choice == 3 && s.User() != "":
-		_, err = w.sessions.Users().LogoutUser(ctx, user)
+		_, err = users.Of(w.sessions.Scope).LogoutUser(ctx, user)
 	case choice == 4:
 		w.check(s.SetTimeouts(time.Second, 0))
 		err = w.sessions.Commit(ctx, s, sessiondb.Request{})

@@ -23,6 +23,7 @@ import (
 	"klatch/internal/api"
 	"klatch/internal/node/agent"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/logoutall"
 	"klatch/internal/sessiondb/rules"
 	"klatch/internal/sessionhttp"
 	"klatch/internal/telemetry/health"
@@ -260,7 +261,7 @@ func (w *world) step(s step) error {
 		w.jars[attacker].SetCookies(site, w.jars[s.browser].Cookies(site))
 	case s.op == logoutAll:
 		w.logf("%s", s)
-		if _, err := w.nodes.Internal(s.node).LogoutAll(context.Background()); err != nil {
+		if _, err := logoutall.Of(w.nodes.Internal(s.node).Scope).LogoutAll(context.Background()); err != nil {
 			return err
 		}
 		w.model.logoutAll()

@@ -50,7 +50,7 @@ func (r Rules) Lose(req *Proposal, cause error) error {
 	lost.Unlisted = len(c.modified) == 0
 	if locked {
 		lost.Attribute = c.firstModified()
-		lost.Unlisted = lost.Unlisted || r.Settings.Polls(req.Wait) // the client will try again, and wait
+		lost.Unlisted = lost.Unlisted || req.Polls
 	}
 	return lost
 }

@@ -90,6 +90,7 @@ type Proposal struct {
 	View   View      // what the request has loaded and changed
 	Lock   HeldLease // the lease under which the request writes, if any
 	Leased bool      // the view was loaded or locked under a lease of this node
+	Polls  bool      // Wait is so short that the client will try again, and wait
 }
 
 // snapshot returns what the request has seen of the stored session, or false if that is nothing or unknown.

@@ -63,14 +63,6 @@ const (
 	Refuse
 )
 
-// DefaultLeaseWait is the default of Settings.LeaseWait.
-const DefaultLeaseWait = 5 * time.Second
-
-// Polls reports whether wait, as in LeaseOptions, is shorter than a request would wait before it gives up.
-func (s *Settings) Polls(wait time.Duration) bool {
-	return cmp.Or(wait, s.LeaseWait) < min(s.LeaseWait, DefaultLeaseWait)
-}
-
 // maxTimeout is the longest finite timeout.
 const maxTimeout = 100 * 365 * 24 * time.Hour
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/listeners"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
@@ -162,11 +163,11 @@ func (n node) createListened(draft sessiondb.Draft) *sessiondb.Session {
 
 // deliver polls once, and acknowledges the claims one after the other.
 func (n node) deliver(want int) {
-	claims, _, err := n.Listeners().Claim(n.t.Context(), "shop", sessiondb.ClaimOptions{})
+	claims, _, err := listeners.Of(n.Scope).Claim(n.t.Context(), "shop", listeners.ClaimOptions{})
 	if err != nil || len(claims) != want {
 		n.t.Fatalf("Claim() = %d sessions, %v, want %d", len(claims), err, want)
 	}
 	for _, c := range claims {
-		n.succeed(nil, n.Listeners().Acknowledge(n.t.Context(), "shop", c.Receipt))
+		n.succeed(nil, listeners.Of(n.Scope).Acknowledge(n.t.Context(), "shop", c.Receipt))
 	}
 }

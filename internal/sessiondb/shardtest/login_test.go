@@ -14,6 +14,7 @@ import (
 
 	"klatch/internal/sessiondb"
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/sessiondb/users"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
@@ -125,7 +126,7 @@ func (l *crashedLogin) find(id string) *sessiondb.Session {
 }
 
 func (l *crashedLogin) devices() (ids []string) {
-	devices, err := l.Users().Devices(l.t.Context(), "ann")
+	devices, err := users.Of(l.Scope).Devices(l.t.Context(), "ann")
 	l.succeed(devices, err)
 	for _, device := range devices {
 		ids = append(ids, device.ID)
@@ -184,7 +185,7 @@ func (l *crashedLogin) withLogout() {
 }
 
 func (l *crashedLogin) withLogoutEverywhere() {
-	l.run(func() { l.succeed(l.Users().LogoutUser(l.t.Context(), "ann")) })
+	l.run(func() { l.succeed(users.Of(l.Scope).LogoutUser(l.t.Context(), "ann")) })
 	l.expect(result{retired: l.err == nil}, complete)
 	if l.find(l.phone.ID()) != nil {
 		l.t.Error("the phone is logged in, want it logged out")

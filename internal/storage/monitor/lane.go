@@ -31,6 +31,10 @@ func WithLane(ctx context.Context, lane Lane) context.Context {
 	return context.WithValue(ctx, laneKey{}, lane)
 }
 
+// ForLogout returns the context for the reads that precede a logout, so that no other traffic can shed them. The
+// methods that end sessions use it by themselves.
+func ForLogout(ctx context.Context) context.Context { return WithLane(ctx, LogoutLane) }
+
 // LaneOf returns the lane of a context.
 func LaneOf(ctx context.Context) Lane {
 	lane, _ := ctx.Value(laneKey{}).(Lane)

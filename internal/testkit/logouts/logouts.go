@@ -10,7 +10,10 @@ import (
 	"time"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/logoutall"
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/sessiondb/users"
+	"klatch/proto"
 )
 
 // Kind is a way to end a login.
@@ -21,7 +24,7 @@ type Kind struct {
 
 // Everyone logs out all sessions of the tenant.
 var Everyone = Kind{"everyone", func(ctx context.Context, m *sessiondb.Manager, _ *sessiondb.Session) error {
-	return errorOf(m.LogoutAll(ctx))
+	return errorOf(logoutall.Of(m.Scope).LogoutAll(ctx))
 }}
 
 // OfOneUser returns the kinds that leave other users alone.
@@ -31,10 +34,10 @@ func OfOneUser() []Kind {
 			return errorOf(m.Delete(ctx, s.ID()))
 		}},
 		{"eviction", func(ctx context.Context, m *sessiondb.Manager, s *sessiondb.Session) error {
-			settings := m.Settings()
-			defer m.Tenant(m.TenantName(), settings)
+			settings := sessiondb.Settings(*m.Settings)
+			defer m.ForTenant(proto.TenantName(m.Tenant), settings)
 			settings.MaxSessions = 1
-			return errorOf(m.Tenant(m.TenantName(), settings).Create(ctx, sessiondb.Draft{User: s.User()}))
+			return errorOf(m.ForTenant(proto.TenantName(m.Tenant), settings).Create(ctx, sessiondb.Draft{User: s.User()}))
 		}},
 		{"logout in place", func(ctx context.Context, m *sessiondb.Manager, s *sessiondb.Session) error {
 			return errorOf(m.SetUser(ctx, s, sessiondb.Login{Unbind: true}))
@@ -49,7 +52,7 @@ func OfOneUser() []Kind {
 			return errorOf(m.Rotate(ctx, s, sessiondb.Login{}))
 		}},
 		{"revocation", func(ctx context.Context, m *sessiondb.Manager, s *sessiondb.Session) error {
-			return errorOf(m.Users().LogoutUser(ctx, s.User()))
+			return errorOf(users.Of(m.Scope).LogoutUser(ctx, s.User()))
 		}},
 		{"other devices", func(ctx context.Context, m *sessiondb.Manager, s *sessiondb.Session) error {
 			own, err := m.Create(ctx, sessiondb.Draft{User: s.User()})

@@ -7,7 +7,7 @@ import (
 
 	"klatch/internal/cli/bulk"
 	"klatch/internal/membership/identity"
-	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/users"
 	"klatch/internal/storage/encryption"
 	"klatch/proto"
 	"klatch/store"
@@ -231,7 +231,7 @@ func (s *replaced) revokes(tenant string, session backupSession, had bool) bool 
 	case user == nil || user.Epoch <= session.userEpoch:
 		return false
 	}
-	return follows(proto.Version(user.Epoch)) && sessiondb.Revokes(user, session.application, session.userEpoch)
+	return follows(proto.Version(user.Epoch)) && users.Revokes(user, session.application, session.userEpoch)
 }
 
 // hidesLogoutOf reports whether the record of a session, or that of its user, is unreadable.
