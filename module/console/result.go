@@ -9,7 +9,7 @@ import (
 	"net/url"
 	"sync"
 
-	"github.com/hashicorp/golang-lru/simplelru"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 )
 
 // This file keeps forms from being sent twice. The console responds to every POST with a redirect, so the browser's
@@ -27,11 +27,11 @@ type resultKey struct{ token, id string }
 // results has the results of the latest forms. It is safe for concurrent use.
 type results struct {
 	mu     sync.Mutex
-	latest *simplelru.LRU // for each resultKey, a func() message that waits for the result
+	latest *simplelru.LRU[resultKey, func() message] // each function waits for its result
 }
 
 func newResults() *results {
-	latest, _ := simplelru.NewLRU(maxResults, nil) // fails only if the size is not positive
+	latest, _ := simplelru.NewLRU[resultKey, func() message](maxResults, nil) // fails only if the size is not positive
 	return &results{latest: latest}
 }
 
@@ -44,7 +44,7 @@ func (all *results) once(key resultKey, produce func() message) message {
 		all.latest.Add(key, result)
 	}
 	all.mu.Unlock()
-	return result.(func() message)()
+	return result()
 }
 
 // get returns the result with the given key, if there is one. It waits for an action that is still running.
@@ -55,7 +55,7 @@ func (all *results) get(key resultKey) (message, bool) {
 	if !ok {
 		return message{}, false
 	}
-	return result.(func() message)(), true
+	return result(), true
 }
 
 // remove forgets a result, and reports whether there was one.

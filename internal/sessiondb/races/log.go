@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hashicorp/golang-lru/simplelru"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 )
 
 // Retention is how long an entry is listed after its last conflict.
@@ -22,14 +22,14 @@ const (
 // Log has the recent conflicts on one node. It is safe for concurrent use.
 type Log struct {
 	mu      sync.Mutex
-	tenants *simplelru.LRU // a *tenantLog for each name
+	tenants *simplelru.LRU[string, *tenantLog]
 	entries int
 	total   Counts
 }
 
 type tenantLog struct {
-	conflicts   *simplelru.LRU // an Entry for each key
-	lastCurable time.Time      // the latest conflict over an attribute
+	conflicts   *simplelru.LRU[key, Entry]
+	lastCurable time.Time // the latest conflict over an attribute
 }
 
 type key struct {
@@ -40,11 +40,11 @@ type key struct {
 // NewLog returns an empty log.
 func NewLog() *Log {
 	l := new(Log)
-	l.tenants = newLRU(math.MaxInt, func(_, t any) { l.entries -= t.(*tenantLog).conflicts.Len() })
+	l.tenants = newLRU(math.MaxInt, func(_ string, t *tenantLog) { l.entries -= t.conflicts.Len() })
 	return l
 }
 
-func newLRU(size int, onEvict simplelru.EvictCallback) *simplelru.LRU {
+func newLRU[K comparable, V any](size int, onEvict func(K, V)) *simplelru.LRU[K, V] {
 	lru, _ := simplelru.NewLRU(size, onEvict) // fails only if size is not positive
 	return lru
 }
@@ -56,10 +56,9 @@ func (l *Log) AddConflict(tenant string, e Entry) (warning string) {
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	known, _ := l.tenants.Get(tenant)
-	t, ok := known.(*tenantLog)
+	t, ok := l.tenants.Get(tenant)
 	if !ok {
-		t = &tenantLog{conflicts: newLRU(maxConflicts, nil)}
+		t = &tenantLog{conflicts: newLRU[key, Entry](maxConflicts, nil)}
 		l.tenants.Add(tenant, t)
 	}
 	before := t.conflicts.Len()
@@ -78,9 +77,9 @@ func (t *tenantLog) add(e Entry) {
 	earlier, known := t.conflicts.Get(k)
 	if !known {
 		t.makeRoom(e.Attribute)
-	} else if e.Last.Sub(earlier.(Entry).Last) < Retention {
-		e.add(earlier.(Entry).Counts)
-		e.First = earlier.(Entry).First
+	} else if e.Last.Sub(earlier.Last) < Retention {
+		e.add(earlier.Counts)
+		e.First = earlier.First
 	}
 	t.conflicts.Add(k, e)
 	if e.curable() {
@@ -96,18 +95,16 @@ func (l *Log) addFirst(tenant string, k key, first Route) {
 	if !ok {
 		return
 	}
-	conflicts := t.(*tenantLog).conflicts
-	if known, ok := conflicts.Peek(k); ok {
-		e := known.(Entry)
+	if e, ok := t.conflicts.Peek(k); ok {
 		e.addFirst(first)
-		conflicts.Add(k, e)
+		t.conflicts.Add(k, e)
 	}
 }
 
 // makeRoom forgets an attribute's oldest route if it has maxRoutes. If middleware writes an attribute on every path, a
 // visitor could otherwise displace all other attributes by inventing paths.
 func (t *tenantLog) makeRoom(attribute string) {
-	routes := slices.DeleteFunc(t.conflicts.Keys(), func(k any) bool { return k.(key).attribute != attribute })
+	routes := slices.DeleteFunc(t.conflicts.Keys(), func(k key) bool { return k.attribute != attribute })
 	if len(routes) >= maxRoutes {
 		t.conflicts.Remove(routes[0])
 	}
@@ -131,14 +128,13 @@ func (l *Log) Total() Counts {
 func (l *Log) Entries(tenant string, now time.Time) (entries []Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	known, ok := l.tenants.Peek(tenant)
+	t, ok := l.tenants.Peek(tenant)
 	if !ok {
 		return nil
 	}
-	t := known.(*tenantLog)
-	for _, k := range t.conflicts.Keys() {
-		if e, _ := t.conflicts.Peek(k); now.Sub(e.(Entry).Last) < Retention {
-			entries = append(entries, e.(Entry))
+	for _, e := range t.conflicts.Values() {
+		if now.Sub(e.Last) < Retention {
+			entries = append(entries, e)
 		}
 	}
 	return entries
@@ -149,8 +145,8 @@ func (l *Log) Tenants(since time.Time) (tenants []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, tenant := range l.tenants.Keys() {
-		if t, _ := l.tenants.Peek(tenant); t.(*tenantLog).lastCurable.After(since) {
-			tenants = append(tenants, tenant.(string))
+		if t, _ := l.tenants.Peek(tenant); t.lastCurable.After(since) {
+			tenants = append(tenants, tenant)
 		}
 	}
 	return tenants

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hashicorp/golang-lru/simplelru"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 )
 
 // The limits of a [WaitLog]. The route or tenant that has been idle the longest is forgotten first.
@@ -54,25 +54,28 @@ func (w *Waiting) merge(other Waiting) {
 // WaitLog has the routes whose actions have recently waited on one node. It is safe for concurrent use.
 type WaitLog struct {
 	mu      sync.Mutex
-	tenants *simplelru.LRU // for each name, an LRU with a Waiting for each Pair
+	tenants *simplelru.LRU[string, *waitingRoutes]
 }
 
+type waitingRoutes = simplelru.LRU[Pair, Waiting]
+
 // NewWaitLog returns an empty log.
-func NewWaitLog() *WaitLog { return &WaitLog{tenants: newLRU(maxWaitingTenants, nil)} }
+func NewWaitLog() *WaitLog {
+	return &WaitLog{tenants: newLRU[string, *waitingRoutes](maxWaitingTenants, nil)}
+}
 
 // Add adds the waits of a pair of routes.
 func (l *WaitLog) Add(tenant string, pair Pair, waits Waits, now time.Time) {
 	w := Waiting{Waits: waits, Last: now}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	known, _ := l.tenants.Get(tenant)
-	routes, ok := known.(*simplelru.LRU)
+	routes, ok := l.tenants.Get(tenant)
 	if !ok {
-		routes = newLRU(maxWaitingRoutes, nil)
+		routes = newLRU[Pair, Waiting](maxWaitingRoutes, nil)
 		l.tenants.Add(tenant, routes)
 	}
-	if earlier, ok := routes.Get(pair); ok && w.Last.Sub(earlier.(Waiting).Last) < Retention {
-		w.merge(earlier.(Waiting))
+	if earlier, ok := routes.Get(pair); ok && w.Last.Sub(earlier.Last) < Retention {
+		w.merge(earlier)
 	}
 	routes.Add(pair, w)
 }
@@ -88,15 +91,13 @@ func (l *WaitLog) Forget(tenant string) {
 func (l *WaitLog) Routes(tenant string, now time.Time, name func(route uint64) Route) (all []Waiting) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	known, ok := l.tenants.Peek(tenant)
+	routes, ok := l.tenants.Peek(tenant)
 	if !ok {
 		return nil
 	}
-	routes := known.(*simplelru.LRU)
 	for _, pair := range routes.Keys() {
-		value, _ := routes.Peek(pair)
-		if w := value.(Waiting); now.Sub(w.Last) < Retention {
-			w.Route, w.Holder = name(pair.(Pair).Waiter), name(pair.(Pair).Holder)
+		if w, _ := routes.Peek(pair); now.Sub(w.Last) < Retention {
+			w.Route, w.Holder = name(pair.Waiter), name(pair.Holder)
 			all = append(all, w)
 		}
 	}

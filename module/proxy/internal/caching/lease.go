@@ -5,7 +5,7 @@ import (
 	"hash/maphash"
 	"sync"
 
-	"github.com/hashicorp/golang-lru/simplelru"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 )
 
 // maxLeases bounds the lease table. An entry takes about 200 bytes, since only a hash of the URL is stored.
@@ -22,13 +22,13 @@ type lease struct {
 type leases struct {
 	seed maphash.Seed
 
-	mu      sync.Mutex     // guards all fields below
-	granted *simplelru.LRU // by object hash; a collision costs one extra fetch
-	last    uint64         // most recent lease number
+	mu      sync.Mutex                    // guards all fields below
+	granted *simplelru.LRU[uint64, lease] // by object hash; a collision costs one extra fetch
+	last    uint64                        // most recent lease number
 }
 
 func newLeases() *leases {
-	granted, _ := simplelru.NewLRU(maxLeases, nil) // fails only for a size of 0
+	granted, _ := simplelru.NewLRU[uint64, lease](maxLeases, nil) // fails only for a size of 0
 	return &leases{granted: granted, seed: maphash.MakeSeed()}
 }
 
@@ -39,10 +39,8 @@ func (l *leases) grant(_ context.Context, q peerRequest) (lease, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	object := maphash.Comparable(l.seed, [3]string{q.Tenant, q.Key, q.Variant})
-	if known, ok := l.granted.Get(object); ok {
-		if known := known.(lease); known.Node != q.Node && known.Number != q.Not {
-			return known, nil
-		}
+	if known, ok := l.granted.Get(object); ok && known.Node != q.Node && known.Number != q.Not {
+		return known, nil
 	}
 	l.last++
 	granted := lease{l.last, q.Node}

@@ -19,7 +19,7 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/hashicorp/golang-lru/simplelru"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"klatch/internal/platform"
 	"klatch/internal/platform/disk"
@@ -59,8 +59,8 @@ type Cache struct {
 	ending string   // of the names of this version's files
 	lock   *os.File // held while open to exclude other processes
 
-	bytes atomic.Int64   // total disk usage
-	sizes *simplelru.LRU // disk usage by file name, in order of writing
+	bytes atomic.Int64                  // total disk usage
+	sizes *simplelru.LRU[string, int64] // disk usage by file name, in order of writing
 }
 
 // Open opens the cache. It keeps the values in the directory that were written with the same version, and deletes the
@@ -162,7 +162,7 @@ func (c *Cache) Put(key string, value []byte) error {
 		return err
 	}
 	if old, ok := c.sizes.Peek(name); ok {
-		c.bytes.Add(-old.(int64))
+		c.bytes.Add(-old)
 	}
 	c.bytes.Add(size)
 	c.sizes.Add(name, size)
@@ -194,9 +194,9 @@ func (c *Cache) makeRoom(size int64) bool {
 }
 
 // remove is the LRU eviction callback.
-func (c *Cache) remove(name, size any) {
-	c.bytes.Add(-size.(int64))
-	_ = os.Remove(c.path(name.(string))) // on failure, the next Open adopts the file
+func (c *Cache) remove(name string, size int64) {
+	c.bytes.Add(-size)
+	_ = os.Remove(c.path(name)) // on failure, the next Open adopts the file
 }
 
 func (c *Cache) path(name string) string { return filepath.Join(c.opts.Dir, name) }
