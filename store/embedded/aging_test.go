@@ -22,7 +22,7 @@ func TestSixtyDays(t *testing.T) {
 	quota = 128 << 20
 	node := openAlone(t, t.TempDir(), zap.NewNop())
 	defer node.Close()
-	m := node.member.Load()
+	m := node.progress.get().member
 	clock := aging.NewClock()
 	s := etcd.New(etcd.Options{Now: clock.Now, SweepInterval: 50 * time.Millisecond})
 	defer s.Close()

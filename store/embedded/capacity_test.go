@@ -21,7 +21,7 @@ func TestFullStoreRejectsNewSessions(t *testing.T) {
 	remote.Capacity = 4 << 20
 	s := openAlone(t, t.TempDir(), zap.NewNop())
 	defer s.Close()
-	u := maintenance{store: s, member: s.member.Load(), minGrowth: 1 << 20}
+	u := maintenance{store: s, member: s.progress.get().member, minGrowth: 1 << 20}
 	settle := func() {
 		t.Helper()
 		for range 2 * max(keptIntervals, maxPause) {
@@ -158,7 +158,7 @@ func TestMaintenanceCompactsCrowdedStoreWithoutGrowth(t *testing.T) {
 	remote.Capacity = 4 << 20
 	s := openAlone(t, t.TempDir(), zap.NewNop())
 	defer s.Close()
-	u := maintenance{store: s, member: s.member.Load(), minGrowth: minGrowth}
+	u := maintenance{store: s, member: s.progress.get().member, minGrowth: minGrowth}
 	settle := func() (percent int64) {
 		for range keptIntervals + maxPause + 1 {
 			u.member.etcd.Server.Backend().ForceCommit() // updates the size

@@ -195,7 +195,7 @@ func (s *nodeStore) comparePeriodically(ctx context.Context, m *member, last com
 	for ; last != outvoted; last = s.compare(ctx, m) {
 		interval := recompareInterval
 		switch {
-		case s.storage.lost.Load():
+		case s.progress.get().fitness >= failed:
 			return
 		case last == agreed:
 			interval = compareInterval

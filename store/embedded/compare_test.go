@@ -12,7 +12,7 @@ import (
 func TestDigestIgnoresWhatIsBuffered(t *testing.T) {
 	s := openAlone(t, t.TempDir(), zap.NewNop())
 	defer s.Close()
-	m := s.member.Load()
+	m := s.progress.get().member
 	for round := range 25 {
 		var puts []clientv3.Op
 		for i := range digestBatch / 10 {

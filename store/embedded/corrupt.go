@@ -115,23 +115,15 @@ func (s *nodeStore) setCorrupt(cause error) {
 		"wait, and check that they are running. Only if they can never have one again, "+
 		"stop all nodes and run klatch store recover %s on a node with intact data, or else here. "+
 		"If no data is intact, that command explains how to restore a backup", cause, s.dir)
-	s.storage.corrupt.Store(&text)
-	s.discardData()
+	s.progress.worsen(corrupted, text)
+	s.progress.setData(localData{})
 	s.peering.Problems.Set(health.MemberFailed, text)
-}
-
-// discardData makes this node report that it has no data.
-func (s *nodeStore) discardData() {
-	s.revision.Store(0)
-	s.saved.Store(0)
-	s.served.Store(0)
-	s.log.Store(nil)
 }
 
 // memberFailed handles a fatal error of etcd. The goroutines of that member stay blocked until the process exits, so
 // only one such member is replaced.
 func (s *nodeStore) memberFailed(reason string) {
-	defer s.storage.lost.Store(true)
+	defer s.progress.worsen(failed, "")
 	if mentions(reason, systemErrors...) || mentions(reason, syscall.EIO, syscall.ENOENT) ||
 		s.storage.abandoned.Swap(true) {
 		s.peering.Problems.Set(health.MemberFailed,
@@ -159,8 +151,6 @@ func (s *nodeStore) replaceCorrupt(ctx context.Context) {
 			return
 		}
 	}
-	s.storage.lost.Store(false) // a failed member locks only the files that were moved
-	s.storage.suspended.Store(false)
-	s.storage.corrupt.Store(nil)
+	s.progress.recoverFrom(corrupted) // a failed member locks only the files that were moved
 	s.peering.Problems.Set(health.MemberFailed, "")
 }

@@ -37,13 +37,13 @@ func (s *nodeStore) waitsFor() string {
 	if text := s.bootstrapStatus.Load(); text != nil && !s.joined() {
 		return *text
 	}
-	if text := s.storage.corrupt.Load(); text != nil {
-		return *text
+	if text := s.progress.get().corruption; text != "" {
+		return text
 	}
 	if voters := remote.Names(s.KnownPeers(), isVoter); len(voters) > 0 {
 		return fmt.Sprintf("this node waits for more of the nodes that have the data: %s", list(voters))
 	}
-	if s.revision.Load() > 0 {
+	if s.progress.get().data.revision > 0 {
 		return fmt.Sprintf("this node is checking its peers for newer data, for at most %s: %s",
 			aloneTimeout, strings.Join(s.peering.Seeds, ", "))
 	}

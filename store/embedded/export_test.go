@@ -36,14 +36,14 @@ func ShrinkLimits(t *testing.T) {
 
 // BeginCommit takes the lock that a member holds while it commits to its file. fail simulates a failure of that commit.
 func BeginCommit(node store.Conn) (fail func()) {
-	server := node.(*nodeStore).member.Load().etcd.Server
+	server := node.(*nodeStore).progress.get().member.etcd.Server
 	server.Backend().ReadTx().(sync.Locker).Lock()
 	return func() { go server.Logger().Fatal("failed to commit tx", zap.Error(syscall.EIO)) }
 }
 
 // CommitBeyondLog sends the node's member the heartbeat that it would receive after an undetected rollback.
 func CommitBeyondLog(ctx context.Context, node store.Conn) {
-	if m := node.(*nodeStore).member.Load(); m != nil {
+	if m := node.(*nodeStore).progress.get().member; m != nil {
 		server := m.etcd.Server
 		heartbeat := &raftpb.Message{
 			Type: raftpb.MsgHeartbeat.Enum(), From: new(server.Lead()), To: new(uint64(server.MemberID())),
@@ -89,6 +89,6 @@ func ObservePrefetch(t *testing.T, visit func(value []byte)) {
 
 // Compact discards the old revisions of the node's cluster.
 func Compact(t *testing.T, node store.Conn) error {
-	m := node.(*nodeStore).member.Load()
+	m := node.(*nodeStore).progress.get().member
 	return m.compact(t.Context(), m.revision(0))
 }

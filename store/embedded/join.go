@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/embed"
@@ -71,7 +70,8 @@ func (s *nodeStore) join(ctx context.Context, client *clientv3.Client) (joined *
 
 // catchUp waits until a new member has replicated the data. Meanwhile the node acts as a client of the current voters.
 func (s *nodeStore) catchUp(ctx context.Context, m *member) error {
-	defer s.reportCatchingUp(m)()
+	s.progress.catchUp(m.id())
+	defer s.progress.catchUp(0)
 	for {
 		attempt, cancel := context.WithTimeout(ctx, s.FindInterval()+checkInterval/2)
 		err := m.await(attempt, func() {})
@@ -89,17 +89,6 @@ func (s *nodeStore) catchUp(ctx context.Context, m *member) error {
 				return err
 			}
 		}
-	}
-}
-
-// reportCatchingUp tells the other members that m is alive although it does not serve yet, until stop is called or
-// catchUpGrace has passed. The limit lets the leader replace a learner that never receives the data.
-func (s *nodeStore) reportCatchingUp(m *member) (stop func()) {
-	s.catchingUp.Store(m.id())
-	timer := time.AfterFunc(catchUpGrace, func() { s.catchingUp.Store(0) })
-	return func() {
-		timer.Stop()
-		s.catchingUp.Store(0)
 	}
 }
 

@@ -82,7 +82,7 @@ func measureKeyIndex(ctx context.Context, kv mvcc.KV) (size int64, err error) {
 // which are up to a second older.
 func (s *nodeStore) Fullness(ctx context.Context) (float64, error) {
 	fullness, err := s.Client.Fullness(ctx)
-	if m := s.member.Load(); m != nil {
+	if m := s.progress.get().member; m != nil {
 		fullness = max(fullness, s.indexFullness(m))
 	}
 	return fullness, err

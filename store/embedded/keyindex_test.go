@@ -87,7 +87,7 @@ func TestKeyIndexFillsStore(t *testing.T) {
 	testkit.WaitFor(t, time.Minute, "room for a new session", func() bool { return create(sessions) == nil })
 
 	// The database has hardly grown, but the deleted keys take memory.
-	u := maintenance{store: s, member: s.member.Load(), minGrowth: minGrowth}
+	u := maintenance{store: s, member: s.progress.get().member, minGrowth: minGrowth}
 	for range keptIntervals + 1 {
 		if err := u.work(t.Context()); err != nil {
 			t.Fatal(err)

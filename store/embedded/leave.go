@@ -34,12 +34,11 @@ const (
 var _ store.Leaver = (*nodeStore)(nil)
 
 // BeginLeave implements store.Leaver.
-func (s *nodeStore) BeginLeave() { s.leaving.CompareAndSwap(nil, new(time.Now())) }
+func (s *nodeStore) BeginLeave() { s.progress.shutDown(leaving) }
 
 // Leave implements store.Leaver. The rules are in departure.next.
 func (s *nodeStore) Leave(ctx context.Context) error {
-	s.BeginLeave()
-	s.stopping.Store(true)
+	s.progress.shutDown(stopping)
 	h := handover{nodeStore: s, began: time.Now(), nodes: map[string]bool{}}
 	h.voters = s.peering.Voters
 	h.peers = s.KnownPeers()
@@ -48,6 +47,9 @@ func (s *nodeStore) Leave(ctx context.Context) error {
 	}
 	return h.run(ctx)
 }
+
+// served returns the ID of the member that has served since Open, or 0 if there is none or it was removed.
+func (s *nodeStore) served() uint64 { return s.progress.get().data.served }
 
 // handover is the state of one call of Leave.
 type handover struct {
@@ -64,9 +66,9 @@ type handover struct {
 // without it, awaitStart waits for it. It leaves h.self 0 if there is nothing to hand over.
 func (h *handover) awaitStart(ctx context.Context) error {
 	alone := true // one missed poll does not prove that the others have stopped
-	for h.self = h.served.Load(); h.self == 0 && hasCurrentMember(h.dir); h.self = h.served.Load() {
+	for h.self = h.served(); h.self == 0 && hasCurrentMember(h.dir); h.self = h.served() {
 		h.observe(ctx, nil)
-		if h.served.Load() != 0 {
+		if h.served() != 0 {
 			continue
 		}
 		alone = alone && len(h.states) == 1
@@ -95,7 +97,7 @@ func (h *handover) run(ctx context.Context) error {
 	var blocked obstacle
 	var unknown []string
 	for since := h.began; ctx.Err() == nil; {
-		if h.served.Load() != h.self { // removed by the other members
+		if h.served() != h.self { // removed by the other members
 			return h.finish(ctx, step{remove: h.self})
 		}
 		h.observe(ctx, nil)
@@ -113,7 +115,7 @@ func (h *handover) run(ctx context.Context) error {
 		learner := find(h.peers, h.self).Learner
 		late := time.Since(since) > absenceTimeout
 		switch {
-		case len(h.states) > 1 && time.Since(*h.leaving.Load()) < signalSkew:
+		case len(h.states) > 1 && time.Since(h.progress.get().leavingSince) < signalSkew:
 		case blocked == fullShutdown && !h.othersDrain():
 			// Unresponsive members may just be busy replicating, so wait for them until the handover deadline.
 			unknown = h.unaccounted(ctx)
@@ -269,7 +271,8 @@ func (h *handover) finish(ctx context.Context, last step) error {
 	if last.remove == 0 {
 		return nil
 	}
-	if m := h.member.Load(); m != nil { // etcd would accept requests for another second, and never respond to them
+	if m := h.progress.get().member; m != nil {
+		// etcd would accept requests for another second, and never respond to them.
 		_ = h.unlessHung(func() { // Close reports a hung disk
 			_ = m.do(func() error { // a failed member has stopped already
 				m.etcd.Server.HardStop()
@@ -279,7 +282,7 @@ func (h *handover) finish(ctx context.Context, last step) error {
 	}
 	h.logger.Info("this node has handed over its part of the store, and its disk is no longer needed")
 	// Linger, so that a client that knows only departing members can discover the new ones at its next poll.
-	_ = clock.Sleep(ctx, max(checkInterval+signalSkew-time.Since(*h.leaving.Load()), signalSkew))
+	_ = clock.Sleep(ctx, max(checkInterval+signalSkew-time.Since(h.progress.get().leavingSince), signalSkew))
 	return nil
 }
 

@@ -244,7 +244,7 @@ func (u *maintenance) reclaimSpace(ctx context.Context, alarms []*etcdserverpb.A
 
 // Measure implements store.Peered.
 func (s *nodeStore) Measure() (store.Measures, bool) {
-	m := s.member.Load()
+	m := s.progress.get().member
 	if m == nil {
 		return store.Measures{}, false
 	}

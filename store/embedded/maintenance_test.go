@@ -46,7 +46,7 @@ func openAlone(t *testing.T, dir string, logger *zap.Logger, configure ...func(*
 	if err != nil {
 		t.Fatal(err)
 	}
-	testkit.WaitFor(t, time.Minute, "a serving member", func() bool { return s.member.Load() != nil })
+	testkit.WaitFor(t, time.Minute, "a serving member", func() bool { return s.progress.get().member != nil })
 	return s
 }
 
@@ -69,7 +69,7 @@ func TestMaintenanceBoundsFileSize(t *testing.T) {
 	testkit.Integration(t)
 	dir := t.TempDir()
 	s := openAlone(t, dir, zap.NewNop())
-	u := maintenance{store: s, member: s.member.Load(), minGrowth: 1 << 20}
+	u := maintenance{store: s, member: s.progress.get().member, minGrowth: 1 << 20}
 	var sizes []int64
 	for range 50 {
 		saveEach(t, s, 100, 10<<10)
@@ -126,7 +126,7 @@ func TestSnapshotSurvivesCompaction(t *testing.T) {
 	testkit.Integration(t)
 	s := openAlone(t, t.TempDir(), zap.NewNop())
 	defer s.Close()
-	u := maintenance{store: s, member: s.member.Load(), minGrowth: 1 << 20}
+	u := maintenance{store: s, member: s.progress.get().member, minGrowth: 1 << 20}
 	const sessions = 100
 	work := func() {
 		for range 18 {
@@ -159,7 +159,7 @@ func TestMaintenanceDiscountsPagesFreedAfterCompaction(t *testing.T) {
 	testkit.Integration(t)
 	s := openAlone(t, t.TempDir(), zap.NewNop())
 	defer s.Close()
-	u := maintenance{store: s, member: s.member.Load(), minGrowth: 1 << 40}
+	u := maintenance{store: s, member: s.progress.get().member, minGrowth: 1 << 40}
 	data := u.member.etcd.Server.Backend()
 	work := func(intervals, sessions int) {
 		for range intervals {
@@ -189,7 +189,7 @@ func TestMaintenanceSurvivesRemoval(t *testing.T) {
 	testkit.Integration(t)
 	s := openAlone(t, t.TempDir(), zap.NewNop())
 	defer s.Close()
-	m := s.member.Load()
+	m := s.progress.get().member
 	members := m.etcd.Server.Cluster().(*membership.RaftCluster)
 	self := members.Member(m.etcd.Server.MemberID())
 	members.RemoveMember(self.ID, membership.ApplyBoth)

@@ -48,7 +48,7 @@ type member struct {
 // and is used only if there is no data yet. state is embed.ClusterStateFlagNew for the first member and
 // ClusterStateFlagExisting otherwise.
 func (s *nodeStore) startMember(peers, token, state string) (*member, error) {
-	if s.storage.lost.Load() { // the failed member still locks the files
+	if s.progress.get().fitness == failed { // the failed member still locks the files
 		return nil, errMemberFailed
 	}
 	s.Network.Restrict(s.clusterID.get().ClusterID)

@@ -12,7 +12,7 @@ import (
 func TestStoppedMemberRefusesPeers(t *testing.T) {
 	s := openAlone(t, t.TempDir(), zap.NewNop())
 	defer s.Close()
-	m := s.member.Load()
+	m := s.progress.get().member
 	handler := m.untilStopped(etcdhttp.NewPeerHandler(zap.NewNop(), m.etcd.Server))
 	for _, want := range []int{http.StatusOK, http.StatusServiceUnavailable} {
 		response := httptest.NewRecorder()

@@ -28,12 +28,9 @@ const (
 // awaitOthers returns errCorrupt if another node can prove that the data was rolled back.
 func (s *nodeStore) awaitOthers(ctx context.Context, found saved, log *raftLog) error {
 	end := remote.Log{Term: log.term, Index: log.last, Committed: max(found.applied, log.state.GetCommit())}
-	waiting := end
-	waiting.Waiting = true
-	s.log.Store(&waiting)
-	defer s.log.CompareAndSwap(&waiting, &end)
-	s.saved.Store(log.member)
-	s.revision.Store(found.revision)
+	end.Waiting = true
+	s.progress.setData(localData{saved: log.member, revision: found.revision, log: end})
+	defer s.progress.stopWaiting()
 	known := found.peers(s.peering.Node)
 	if len(s.KnownPeers()) == 0 {
 		s.SetPeers(known)

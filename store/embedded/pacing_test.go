@@ -164,7 +164,7 @@ func TestMemberComparesNoChecksumsOfCompactions(t *testing.T) {
 	testkit.Integration(t)
 	s := openAlone(t, t.TempDir(), zap.NewNop())
 	defer s.Close()
-	server := s.member.Load().etcd.Server
+	server := s.progress.get().member.etcd.Server
 	if server.FeatureEnabled(features.CompactHashCheck) || server.FeatureEnabled(features.InitialCorruptCheck) ||
 		server.Cfg.CorruptCheckTime != 0 {
 		t.Error("a corruption check of etcd is on, want only the comparison of digests")
@@ -175,7 +175,7 @@ func TestMaintenancePacesARestoredDatabase(t *testing.T) {
 	testkit.Integration(t)
 	s := openAlone(t, t.TempDir(), zap.NewNop())
 	defer s.Close()
-	m := s.member.Load()
+	m := s.progress.get().member
 	wantPaced := func(when string) {
 		before := m.written.bytes.Load()
 		saveEach(t, s, 1, 100)
@@ -211,7 +211,7 @@ func TestMaintenanceDiscountsWritesDuringCompaction(t *testing.T) {
 	s = openAlone(t, t.TempDir(), zap.NewNop())
 	defer s.Close()
 	saveEach(t, s, sessions, size)
-	m := s.member.Load()
+	m := s.progress.get().member
 	u := maintenance{store: s, member: m, revisions: []int64{m.revision(0)}}
 	if err := u.compact(t.Context(), 0); err != nil || !began.Load() {
 		t.Fatalf("compact() = %v, with concurrent writes: %t; want nil, true", err, began.Load())

@@ -16,7 +16,7 @@ const removedName = "removed"
 // markRemoved records that the local member was removed from the store. If a crash loses the marker, the member finds
 // no quorum at its next start, and the other nodes notify it again.
 func (s *nodeStore) markRemoved() error {
-	s.discardData()
+	s.progress.setData(localData{})
 	s.logger.Info("the store has removed the member of this node; its data stays until the node joins again",
 		zap.String("dir", memberDir(s.dir)))
 	return os.WriteFile(filepath.Join(memberDir(s.dir), removedName), []byte(s.peering.Node+"\n"+s.peering.Address),

@@ -36,7 +36,7 @@ func (s *nodeStore) run(ctx context.Context, m *member, ready func()) {
 	s.recallPeers()
 	for ctx.Err() == nil {
 		// A CLI command must not touch the node's data.
-		if m == nil && s.listener != nil && hasCurrentMember(s.dir) && !s.storage.memberOff() {
+		if m == nil && s.listener != nil && hasCurrentMember(s.dir) && s.progress.get().fitness == fit {
 			m = s.resume(ctx)
 		} else if m == nil {
 			m = s.runClient(ctx, ready)
@@ -47,7 +47,7 @@ func (s *nodeStore) run(ctx context.Context, m *member, ready func()) {
 		}
 		repair := s.runMember(ctx, m, ready)
 		m = nil
-		if s.storage.lost.Load() || s.storage.corrupt.Load() != nil { // a failed member still has its files open
+		if s.progress.get().fitness >= failed { // a failed member still has its files open
 			continue
 		}
 		if err := repair(); err != nil {
@@ -60,14 +60,16 @@ func (s *nodeStore) run(ctx context.Context, m *member, ready func()) {
 // resume restarts the local member. It returns nil on failure, or if another node has a newer store.
 func (s *nodeStore) resume(ctx context.Context) *member {
 	found, log, err := inspect(memberDir(s.dir))
-	if err == nil && s.revision.Load() == 0 { // otherwise the peers were already polled since startup
+	if err == nil && s.progress.get().data.revision == 0 { // otherwise the peers were already polled since startup
 		err = s.awaitOthers(ctx, found, log)
 	}
 	if errors.Is(err, errCorrupt) {
 		s.setCorrupt(err)
 		return nil
 	} else if err != nil {
-		s.log.Store(nil)
+		data := s.progress.get().data
+		data.log = remote.Log{}
+		s.progress.setData(data)
 		s.logger.Error("this node cannot use its data", zap.Error(err))
 		return nil
 	}
@@ -76,7 +78,7 @@ func (s *nodeStore) resume(ctx context.Context) *member {
 	}
 	m, err := s.startMember(s.peering.Node+"="+peerURL(s.peering.Address), "", embed.ClusterStateFlagExisting)
 	if errors.Is(err, platform.ErrDiskFull) {
-		s.storage.suspended.Store(true) // act as a client until disk space is freed
+		s.progress.worsen(suspended, "") // act as a client until disk space is freed
 	}
 	if err != nil {
 		s.logger.Error("this node cannot use its data", zap.Error(err))
@@ -88,7 +90,7 @@ func (s *nodeStore) resume(ctx context.Context) *member {
 // dropMember moves the local data aside, so that the node rejoins as a new member.
 func (s *nodeStore) dropMember(reason string) error {
 	s.logger.Warn("moving the old data aside and rejoining the store: "+reason, zap.String("old_data", oldDir(s.dir)))
-	s.discardData()
+	s.progress.setData(localData{})
 	return moveAside(s.dir, memberDir(s.dir))
 }
 
@@ -112,7 +114,7 @@ func (s *nodeStore) runMember(ctx context.Context, m *member, ready func()) (rep
 	var newer string // names a node with a newer store
 	var removed bool
 	began := time.Now()
-	stopReporting := s.reportCatchingUp(m)
+	s.progress.catchUp(m.id())
 	err := m.await(ctx, func() {
 		s.reportWaiting()
 		newer = s.findNewer(s.Network.States(ctx, s.Others(m.peers(nil))))
@@ -131,14 +133,11 @@ func (s *nodeStore) runMember(ctx context.Context, m *member, ready func()) (rep
 	if err == nil {
 		compared = s.compareAtStart(ctx, m)
 	}
-	stopReporting()
+	s.progress.catchUp(0)
 	if err == nil && compared != outvoted {
-		s.revision.Store(m.revision(s.revision.Load()))
-		s.served.Store(m.id())
-		s.member.Store(m)
-		defer s.member.Store(nil)
+		s.progress.serve(m)
+		defer s.progress.stopServing()
 		s.Attach(m.client, m.etcd.Server.LeaderChangedNotify)
-		s.restarting.Store(false)
 		s.peering.Problems.Set(health.NoQuorum, "")
 		s.Disconnect()
 		ready()
@@ -178,7 +177,7 @@ func (s *nodeStore) serve(ctx context.Context, cancel func(), m *member, compare
 	maintenance.Go(func() { s.watchLeader(ctx, m) })
 	newer = s.monitorMembers(ctx, m)
 	s.Use(nil, nil)
-	if newer == "" && (s.restarting.Load() || s.storage.suspended.Load()) {
+	if own := s.progress.get(); newer == "" && (own.role == restarting || own.fitness == suspended) {
 		// Keep the store available on this node while its member restarts, which takes seconds.
 		reachable := remote.Filter(s.KnownPeers(), isVoter, func(p peer) bool { return p.Away == 0 })
 		s.TryConnect(s.Others(reachable))
@@ -205,7 +204,7 @@ func (s *nodeStore) monitorMembers(ctx context.Context, m *member) (newer string
 	odd := time.Now()
 	for ctx.Err() == nil && !s.mustRestart(ctx, m) {
 		peers, newer := s.pollMembers(ctx, m, lastContact)
-		if newer != "" || s.storage.lost.Load() {
+		if newer != "" || s.progress.get().fitness >= failed {
 			return newer
 		}
 		if count(peers, isVoter)%2 == 1 {
@@ -214,7 +213,7 @@ func (s *nodeStore) monitorMembers(ctx context.Context, m *member) (newer string
 		if s.plan(peers, odd) != (step{}) {
 			if err := s.change(ctx, m, lastContact, odd); err == nil {
 				continue
-			} else if ctx.Err() == nil && !s.stopping.Load() {
+			} else if ctx.Err() == nil && s.progress.get().shutdown != stopping {
 				s.logger.Warn("cannot change the members of the store", zap.Error(err))
 			}
 		}
@@ -251,7 +250,7 @@ func (s *nodeStore) pollMembers(
 	defer cancel()
 	// This read fails if the member stops or hangs.
 	departures, err := readDepartures(reading, m.client, clientv3.WithSerializable())
-	if revision := departures[self]; revision != 0 && s.leaving.Load() == nil {
+	if revision := departures[self]; revision != 0 && s.progress.get().shutdown == staying {
 		_ = revokeDeparture(ctx, m.client, self, revision) // retried on the next call
 	}
 	for i := range peers {
@@ -261,7 +260,7 @@ func (s *nodeStore) pollMembers(
 		switch {
 		case p.ID == self:
 			p.InStep = true
-			p.Leaving = s.leaving.Load() != nil
+			p.Leaving = s.progress.get().shutdown >= leaving
 			p.Departed = p.Departed && p.Leaving
 		case update(p, replies, applied):
 			lastContact[p.ID] = now
@@ -309,13 +308,13 @@ func (s *nodeStore) change(ctx context.Context, m *member, lastContact map[uint6
 // local member, or nil once ctx is done.
 func (s *nodeStore) runClient(ctx context.Context, ready func()) *member {
 	began := time.Now()
-	s.restarting.Store(false)
+	s.progress.becomeClient()
 	for ctx.Err() == nil {
 		voters, wanted := s.find(ctx)
 		if s.TryConnect(voters) {
 			ready()
 		}
-		if s.storage.memberOff() {
+		if s.progress.get().fitness != fit {
 			if m := s.resumeSuspended(ctx); m != nil {
 				return m
 			}

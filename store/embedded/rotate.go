@@ -17,8 +17,8 @@ func (s *nodeStore) trusted() []string {
 
 // Restarting implements store.Peered.
 func (s *nodeStore) Restarting() bool {
-	m := s.member.Load()
-	return s.restarting.Load() || m != nil && !slices.Equal(m.trusted, s.trusted())
+	own := s.progress.get()
+	return own.role == restarting || (own.member != nil && !slices.Equal(own.member.trusted, s.trusted()))
 }
 
 // mustRestart reports whether the member must restart because the cluster secrets have changed. etcd reads its peer CAs
@@ -48,7 +48,7 @@ func (s *nodeStore) mustRestart(ctx context.Context, m *member) bool {
 	}
 	s.logger.Info("the cluster secret has changed; restarting the local store member",
 		zap.Strings("secrets", s.trusted()))
-	s.restarting.Store(true)
+	s.progress.restart()
 	return true
 }
 

@@ -2,6 +2,7 @@ package embedded
 
 import (
 	"context"
+	"time"
 
 	"klatch/store/internal/remote"
 )
@@ -13,22 +14,20 @@ type (
 
 // state returns what this node reports to other nodes.
 func (s *nodeStore) state() state {
+	own := s.progress.get()
 	now := state{
-		Node: s.peering.Node, Address: s.peering.Address, Revision: s.revision.Load(), Saved: s.saved.Load(),
-		Peers: s.KnownPeers(), Bootstrap: s.clusterID.get(), Expected: s.peering.Bootstrap, Joined: s.joined(),
+		Node: s.peering.Node, Address: s.peering.Address, Peers: s.KnownPeers(), Seen: s.Seen(),
+		Revision: own.data.revision, Saved: own.data.saved, Log: own.data.log,
+		Bootstrap: s.clusterID.get(), Expected: s.peering.Bootstrap, Joined: s.joined(),
+		Eligible: s.eligible(), Leaving: own.shutdown >= leaving, Stopping: own.shutdown == stopping,
 	}
-	now.Eligible = s.eligible()
-	now.Leaving = s.leaving.Load() != nil
-	now.Stopping = s.stopping.Load()
 	if now.Leaving && s.peering.Gossiped != nil {
 		now.Gossiped = s.peering.Gossiped()
 	}
-	now.Seen = s.Seen()
-	now.CatchingUp = s.catchingUp.Load()
-	if log := s.log.Load(); log != nil {
-		now.Log = *log
+	if time.Now().Before(own.catchingUpUntil) {
+		now.CatchingUp = own.catchingUp
 	}
-	if m := s.member.Load(); m != nil && !s.storage.memberOff() && !s.disk.hung() {
+	if m := own.member; m != nil && own.fitness == fit && !s.disk.hung() {
 		server := m.etcd.Server
 		ctx, cancel := context.WithTimeout(context.Background(), 2*remote.StateTimeout)
 		defer cancel()
@@ -60,7 +59,8 @@ func (s *nodeStore) state() state {
 
 // eligible reports whether this node may become a member of the store.
 func (s *nodeStore) eligible() bool {
-	return s.peering.Listener != nil && s.peering.Voters > 0 && !s.storage.memberOff() && s.leaving.Load() == nil
+	own := s.progress.get()
+	return s.peering.Listener != nil && s.peering.Voters > 0 && own.fitness == fit && own.shutdown == staying
 }
 
 // update fills in p from its node's state, and reports whether the member responded. applied is the log index of an

@@ -31,45 +31,25 @@ type nodeStore struct {
 	used     bool // dir was part of a cluster before Open
 	peering  *embedding.Peering
 	logger   *zap.Logger
-	listener *remote.Listener       // nil if opened by a CLI command
-	member   atomic.Pointer[member] // nil unless the local member has caught up
-	storage  storageState
-	saved    atomic.Uint64             // ID of the member that wrote the local data; 0 if there is none
-	revision atomic.Int64              // revision of the local data while the member is not serving; 0 if none
-	alone    bool                      // no peer of the same store seen since startup; owned by run
-	served   atomic.Uint64             // ID of the member that has served since Open; 0 if none or removed
-	leaving  atomic.Pointer[time.Time] // when BeginLeave was called, or nil
-	stopping atomic.Bool               // Leave was called
+	listener *remote.Listener // nil if opened by a CLI command
+	progress tracker
+	alone    bool // no peer of the same store seen since startup; owned by run
 
-	log atomic.Pointer[remote.Log] // nil if the node started without data
-
+	storage         storageState
+	disk            diskWatch
 	clusterID       clusterIDFile
 	bootstrapStatus atomic.Pointer[string] // what the automatic bootstrap waits for
+	distrusts       atomic.Uint64          // see remote.State
 
 	stop    context.CancelFunc
 	running sync.WaitGroup
-
-	restarting atomic.Bool   // the member is restarting to load new secrets
-	catchingUp atomic.Uint64 // see remote.State
-	disk       diskWatch
-	distrusts  atomic.Uint64 // see remote.State
 }
 
-// storageState tracks the disk usage and health of the local member.
+// storageState tracks the disk usage of the local member.
 type storageState struct {
 	compacted atomic.Int64 // fewest bytes in use since the last compaction, on the leader; 0 if unknown
-
-	noDisk    atomic.Bool // the local disk is full, but the member is needed for quorum
-	suspended atomic.Bool // the member is temporarily stopped
-	lost      atomic.Bool // the member has failed and requires a process restart
-
-	corrupt   atomic.Pointer[string] // why the data is unusable, and the remedy; see setCorrupt
-	abandoned atomic.Bool            // etcd has already failed on corrupt data in this process
-}
-
-// memberOff reports whether the local member is out of service.
-func (r *storageState) memberOff() bool {
-	return r.suspended.Load() || r.lost.Load() || r.corrupt.Load() != nil
+	noDisk    atomic.Bool  // the local disk is full, but the member is needed for quorum
+	abandoned atomic.Bool  // etcd has already failed on corrupt data in this process
 }
 
 func newStore(dir string, peering *embedding.Peering, opts store.OpenOptions) *nodeStore {
@@ -119,7 +99,7 @@ func open(ctx context.Context, dir string, p *embedding.Peering, opts store.Open
 	if noWAL {
 		s.setCorrupt(corrupt(fmt.Errorf("%s has a database, but no WAL", memberDir(dir))))
 	} else if hasCurrentMember(dir) {
-		s.log.Store(&remote.Log{Waiting: true})
+		s.progress.setData(localData{log: remote.Log{Waiting: true}})
 	} else if s.expectsBootstrap() {
 		s.reportBootstrapping("looking for the other nodes")
 	}

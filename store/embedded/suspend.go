@@ -16,13 +16,15 @@ func (s *nodeStore) suspend(ctx context.Context, m *member, all bool, why string
 		return false
 	}
 	err := exclusively(ctx, m.client, func(ctx context.Context) error {
-		s.storage.suspended.Store(s.canStop(ctx, m, all)) // visible to other nodes before the lock is released
+		if s.canStop(ctx, m, all) {
+			s.progress.worsen(suspended, "") // visible to other nodes before the lock is released
+		}
 		return nil
 	})
 	if err != nil {
-		s.storage.suspended.Store(false)
+		s.progress.recoverFrom(suspended)
 	}
-	if !s.storage.suspended.Load() {
+	if s.progress.get().fitness != suspended {
 		return false
 	}
 	s.logger.Warn("suspending the local store member and using the other nodes, because " + why)
@@ -52,11 +54,11 @@ func canStop(peers []peer, own state, replies map[string]state, all bool) bool {
 
 // resumeSuspended restarts a suspended member once its disk has free space. The restart also defragments its file.
 func (s *nodeStore) resumeSuspended(ctx context.Context) *member {
-	if s.storage.corrupt.Load() != nil {
+	switch s.progress.get().fitness {
+	case corrupted:
 		s.replaceCorrupt(ctx)
 		return nil
-	}
-	if s.storage.lost.Load() {
+	case failed:
 		return nil
 	}
 	if space, err := disk.SpaceAt(s.dir); err != nil || space.Free < 2*remote.DiskReserve {
@@ -65,11 +67,11 @@ func (s *nodeStore) resumeSuspended(ctx context.Context) *member {
 	m := s.resume(ctx)
 	if m == nil {
 		if !hasMember(s.dir) { // the data was moved aside, so rejoin as a new member
-			s.storage.suspended.Store(false)
+			s.progress.recoverFrom(suspended)
 		}
 		return nil
 	}
-	s.storage.suspended.Store(false)
+	s.progress.recoverFrom(suspended)
 	s.logger.Info("the local store member has resumed")
 	return m
 }
