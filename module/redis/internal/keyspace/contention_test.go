@@ -124,8 +124,8 @@ func TestMoreClientsRaiseThroughput(t *testing.T) {
 	}
 }
 
-func TestWritesSucceedWithoutTurns(t *testing.T) {
-	for _, lost := range []string{contendedMethod.Name, beginTurnMethod.Name, endTurnMethod.Name} {
+func TestWritesSucceedWithoutPermits(t *testing.T) {
+	for _, lost := range []string{contendedMethod.Name, beginPermitMethod.Name, endPermitMethod.Name} {
 		onVirtualTime(t, func(t *testing.T, n *nodes) {
 			n.connect(lost)
 			n.contend(12, 10, func(u *Txn, _ int) error { return increment(u, "a", "b") })
@@ -153,7 +153,7 @@ func TestSlowWritesDoNotTimeOutTogether(t *testing.T) {
 	})
 }
 
-func TestSlowWriteKeepsItsTurn(t *testing.T) {
+func TestSlowWriteKeepsItsPermit(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		n.connect("")
 		var running sync.WaitGroup
@@ -165,7 +165,7 @@ func TestSlowWriteKeepsItsTurn(t *testing.T) {
 			}
 		})
 		err := n.all[1].Do(t.Context(), func(u *Txn) error {
-			defer time.Sleep(maxTurn * 3 / 2)
+			defer time.Sleep(maxPermit * 3 / 2)
 			return increment(u, "a")
 		})
 		done.Store(true)

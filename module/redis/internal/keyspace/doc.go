@@ -2,8 +2,9 @@
 //
 // All writes go through a [Txn], an optimistic transaction. It buffers its changes and commits them atomically, and is
 // retried if another client has modified one of its values. To the store, a single command, a pipeline, MULTI and a
-// script all look the same. Transactions with overlapping keys share a commit (queue.go), and nodes take turns on them
-// (turn.go). Each node publishes the messages of its transactions on a key in commit order (sequencer.go).
+// script all look the same. Transactions with overlapping keys share a commit (queue.go), and a node needs a permit for
+// contended ones (permit.go). Each node publishes the messages of its transactions on a key in commit order
+// (sequencer.go).
 //
 // Hashes, sets, sorted sets and lists are all a [Collection]. A large one is a tree of pages whose root is the key's
 // record, so that every write to it still writes that record.

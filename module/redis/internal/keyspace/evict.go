@@ -134,9 +134,9 @@ const (
 func (m *Manager) Register(mux *cluster.Mux) {
 	cluster.Handle(mux, flushingMethod, m.serveFlushing)
 	cluster.Handle(mux, flushedMethod, m.serveFlushed)
-	cluster.Handle(mux, contendedMethod, m.turns.mark)
-	cluster.Handle(mux, beginTurnMethod, m.turns.begin)
-	cluster.Handle(mux, endTurnMethod, m.turns.end)
+	cluster.Handle(mux, contendedMethod, m.permits.mark)
+	cluster.Handle(mux, beginPermitMethod, m.permits.begin)
+	cluster.Handle(mux, endPermitMethod, m.permits.end)
 	cluster.Handle(mux, lastReadMethod, func(_ context.Context, r lastReadRequest) ([]int64, error) {
 		times := make([]int64, len(r.IDs))
 		for i, id := range r.IDs {

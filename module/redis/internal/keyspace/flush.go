@@ -230,7 +230,7 @@ func (m *Manager) sweep(database int) {
 	}
 	prefix := m.key(databasePrefix(database))
 	_, _ = scanner.Delete(ctx, m.records.Store, prefix, func(key proto.Key, stored store.Record) (store.CAS, bool) {
-		if len(m.turns.contended(prefix)) > 0 && clock.Sleep(ctx, contendedFor) != nil {
+		if len(m.permits.contended(prefix)) > 0 && clock.Sleep(ctx, contendedFor) != nil {
 			return 0, false
 		}
 		r, err := decode(key, stored.Value)

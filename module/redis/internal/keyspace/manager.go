@@ -29,7 +29,7 @@ type Options struct {
 	// Protected lists the patterns of keys that hold sessions or locks. They have their own quota, and are never
 	// evicted.
 	Protected []string
-	// Peers take part in flushes and evictions, and take turns on contended keys. Default: no peers.
+	// Peers take part in flushes and evictions, and in the permits for contended keys. Default: no peers.
 	Peers cluster.Peers
 	// Publish sends a keyspace event to the subscribers of a tenant's channel. Default: events are dropped.
 	Publish func(tenant, channel, message string)
@@ -48,7 +48,7 @@ type Manager struct {
 	tracking *trackingTable
 	listings chan struct{} // semaphore; see maxListings
 	queues   *queues
-	turns    *turns
+	permits  *permits
 	tickets  *sequencer
 	sweeps   *sweeps
 	stats    *tenantStats
@@ -79,7 +79,7 @@ func New(opts Options) (*Manager, error) {
 		stats:    &tenantStats{all: map[string]Stats{}},
 		queues:   &queues{byKey: map[proto.Key]*queue{}},
 		tickets:  &sequencer{byKey: map[proto.Key][]*ticket{}},
-		turns:    &turns{until: map[proto.Key]time.Time{}},
+		permits:  &permits{until: map[proto.Key]time.Time{}},
 	}
 	m.maxVictims = int(min(max(opts.Records.InUseBytes/victimBytes, minVictims), maxVictims))
 	m.expiries.deadlines.Limit = m.records.MaxTimers

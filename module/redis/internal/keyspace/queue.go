@@ -15,7 +15,7 @@ const (
 	maxBatchKeys  = 1000
 	maxBatchBytes = 4 << 20
 	// maxBatchWork is how long the requests of a batch may run before the rest are left to the next one.
-	maxBatchWork = maxTurn / 4
+	maxBatchWork = maxPermit / 4
 )
 
 // request is a call of [Manager.Do].

@@ -57,11 +57,11 @@ func (m *Manager) Do(ctx context.Context, work func(*Txn) error) error {
 
 // runner holds what the attempts of one transaction share.
 type runner struct {
-	manager *Manager
-	ctx     context.Context
-	batch   []*request // the caller's is the first
-	leads   bool       // the queue of the caller's request
-	endTurn func()     // set during a turn
+	manager   *Manager
+	ctx       context.Context
+	batch     []*request // the caller's is the first
+	leads     bool       // the queue of the caller's request
+	endPermit func()     // set while the runner has a permit
 
 	held          budget.Reservation // see Txn.held
 	prefetcher    prefetcher         // of the latest attempt
@@ -84,9 +84,9 @@ func (r *runner) lead(w *request) error {
 	r.leads = true
 	ctx, cancel := record.Detach(context.WithoutCancel(w.ctx)) // the others may have later deadlines
 	defer cancel()
-	r.endTurn = m.awaitTurn(ctx, m.queues.keysOf(w), 0)
+	r.endPermit = m.awaitPermit(ctx, m.queues.keysOf(w), 0)
 	for {
-		*r = runner{manager: m, ctx: ctx, batch: m.queues.take(w), leads: true, endTurn: r.endTurn}
+		*r = runner{manager: m, ctx: ctx, batch: m.queues.take(w), leads: true, endPermit: r.endPermit}
 		for _, other := range r.batch { // a logout keeps its lane in another request's batch
 			r.ctx = monitor.WithLane(r.ctx, monitor.LaneOf(other.ctx))
 		}
@@ -110,10 +110,10 @@ func partMaySucceed(err error) bool {
 func (r *runner) staleKeys() (keys []proto.Key) {
 	now := r.manager.records.Now()
 	for _, w := range r.batch {
-		keys = append(keys, r.manager.turns.contended(w.keys...)...)
+		keys = append(keys, r.manager.permits.contended(w.keys...)...)
 		for _, key := range w.reads {
-			// The invalidations of the previous turn may not have arrived yet.
-			if r.endTurn != nil || !r.manager.table.Usable(key, now) {
+			// The invalidations of the previous permit may not have arrived yet.
+			if r.endPermit != nil || !r.manager.table.Usable(key, now) {
 				keys = append(keys, key)
 			}
 		}
@@ -257,7 +257,7 @@ func (r *runner) enqueue() bool {
 	w.reads = u.readKeys()
 	w.bytes = max(u.read, u.bytes)
 	r.leads = r.manager.queues.enter(w)
-	return !r.leads || len(r.manager.turns.contended(w.keys...)) > 0
+	return !r.leads || len(r.manager.permits.contended(w.keys...)) > 0
 }
 
 // prepareRetry learns from the latest attempt, which has failed.
@@ -276,9 +276,9 @@ func (r *runner) prepareRetry() (err error) {
 	}
 	now := m.records.Now()
 	took := now.Sub(cmp.Or(u.Now, now)) // u.Now is zero if the snapshot has failed
-	if r.leads && (r.endTurn == nil || took > maxTurn/2) {
+	if r.leads && (r.endPermit == nil || took > maxPermit/2) {
 		r.yield()
-		r.endTurn = m.awaitTurn(r.ctx, m.queues.keysOf(r.batch[0]), took)
+		r.endPermit = m.awaitPermit(r.ctx, m.queues.keysOf(r.batch[0]), took)
 	}
 	if u.torn != nil {
 		r.tears++
@@ -313,11 +313,11 @@ func (r *runner) abandonLast() {
 	}
 }
 
-// yield ends the turn, if there is one.
+// yield ends the permit, if there is one.
 func (r *runner) yield() {
-	if r.endTurn != nil {
-		r.endTurn()
-		r.endTurn = nil
+	if r.endPermit != nil {
+		r.endPermit()
+		r.endPermit = nil
 	}
 }
 
