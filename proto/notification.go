@@ -157,8 +157,6 @@ func (e Event) Urgent() bool { return e.Dead() || e.Key.Kind == KindPage }
 
 func (Event) kind() (number, fields int) { return 6, 8 }
 
-func (Event) appended() int { return 1 }
-
 func (e Event) wire(c *Codec) Notification {
 	c.Uint(&e.Number)
 	c.key(&e.Key)
@@ -167,9 +165,7 @@ func (e Event) wire(c *Codec) Notification {
 	c.Version(&e.Previous)
 	c.String(&e.User)
 	c.strings(&e.URLs)
-	if !c.decoding || c.Appended(e.appended()) {
-		c.String(&e.Application)
-	}
+	c.String(&e.Application)
 	return result[Notification](c, e)
 }
 

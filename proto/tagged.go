@@ -7,10 +7,6 @@ type tagged[I any] interface {
 	wire(c *Codec) I            // codes the fields of a copy of the receiver, and passes that copy to result
 }
 
-// extended is a tagged type whose last fields older nodes do not send. Its wire method asks [Codec.Appended] for them
-// when it decodes.
-type extended interface{ appended() (fields int) }
-
 // result returns a decoded value as the interface I. An encoder gets nil instead, which saves an allocation.
 func result[I, T any](c *Codec, value T) (decoded I) {
 	if c.decoding {
@@ -34,9 +30,6 @@ func decodeTagged[I tagged[I]](c *Codec, types []I) (value I, number uint64, unr
 	for _, t := range types {
 		if own, fields := t.kind(); uint64(own) == number {
 			required := 1 + fields
-			if e, ok := any(t).(extended); ok {
-				required -= e.appended()
-			}
 			outer := c.extra
 			c.extra = elements - required
 			value = t.wire(c)

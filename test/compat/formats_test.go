@@ -222,6 +222,9 @@ func TestFormatsOfReleasesDecode(t *testing.T) {
 		var samples map[string]sample
 		check(t, json.Unmarshal([]byte(read(t, dir, "formats.json")), &samples))
 		for name, s := range samples {
+			if name == "notification Event" && filepath.Base(dir) < "0.4.0" {
+				continue // it is never stored, and a node runs only beside those of the previous release
+			}
 			f, ok := formats()[name]
 			if !ok {
 				t.Errorf("%s has no decoder, want one", name)

@@ -49,9 +49,8 @@ type peers struct {
 
 // peerReply is the reply to fetchMethod.
 type peerReply struct {
-	Kind    replyKind
-	Record  []byte // an encoded objectRecord
-	Sharing int    // replyObject only: the peer's httpcache.SharingVersion
+	Kind   replyKind
+	Record []byte // an encoded objectRecord
 }
 
 type replyKind uint8
@@ -140,7 +139,7 @@ func (p *peers) call(ctx context.Context, peer string, q peerRequest) (replyKind
 	if reply.Kind == replyObject || reply.Kind == replyVaries {
 		record, err = decodeRecord(reply.Record)
 	}
-	if err != nil || (reply.Kind == replyObject && reply.Sharing != httpcache.SharingVersion) {
+	if err != nil {
 		return replyNothing, record
 	}
 	return reply.Kind, record
@@ -241,7 +240,7 @@ func replyWith(o *object, q peerRequest) peerReply {
 	if refusal, refused := refusalFor(o.Response, int64(len(o.body)), q); refused {
 		return refusal
 	}
-	return peerReply{Kind: replyObject, Record: o.record(q.Key).Encode(), Sharing: httpcache.SharingVersion}
+	return peerReply{Kind: replyObject, Record: o.record(q.Key).Encode()}
 }
 
 // refusalFor reports whether r must be withheld from a peer, and if so returns the reply to send. If the peer needs a

@@ -1,7 +1,6 @@
 package caching
 
 import (
-	"context"
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
@@ -14,8 +13,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"klatch/cluster"
 )
 
 const invoiceURL = "http://shop.example/invoice"
@@ -120,38 +117,6 @@ func annsRecord() []byte {
 		URL: invoiceURL, Status: http.StatusOK, Header: map[string][]string{"Cache-Control": {"max-age=60"}},
 		Requested: time.Now(), Received: time.Now(), Body: []byte("for Ann"),
 	}.Encode()
-}
-
-// oldPeers are nodes of 0.3.0, one of which has Ann's page.
-type oldPeers struct {
-	cluster.Peers
-	asked int
-}
-
-func (o *oldPeers) Invoke(ctx context.Context, _ string, m cluster.MethodSpec, body []byte) ([]byte, error) {
-	type oldReply struct {
-		Kind   replyKind
-		Record []byte
-	}
-	var mux cluster.Mux
-	cluster.Handle(&mux, leaseMethod, func(context.Context, peerRequest) (lease, error) { return lease{1, "n2"}, nil })
-	cluster.Handle(&mux, cluster.Method[peerRequest, oldReply]{Name: fetchMethod.Name},
-		func(context.Context, peerRequest) (oldReply, error) {
-			o.asked++
-			return oldReply{replyObject, annsRecord()}, nil
-		})
-	return mux.Serve(ctx, m.Name, body)
-}
-
-func TestResponseFromOldPeerIsNotServed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		nodes, _ := threeProxies(t, cacheable("for guests"))
-		old := &oldPeers{Peers: nodes["n1"].opts.Peers}
-		nodes["n1"].opts.Peers = old
-		if got := send(nodes["n1"], http.MethodGet, invoiceURL).Body.String(); got != "for guests" || old.asked == 0 {
-			t.Errorf("got %q after %d calls of the peer, want the origin's page after some", got, old.asked)
-		}
-	})
 }
 
 func TestOldDiskCacheIsDeleted(t *testing.T) {
