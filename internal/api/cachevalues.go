@@ -2,6 +2,7 @@ package api
 
 import (
 	"bytes"
+	jsonv2 "encoding/json/v2"
 	"net/http"
 	"slices"
 	"strconv"
@@ -74,7 +75,7 @@ func (c Call) writeItems(items []appcache.Item) error {
 		items[i].Value = nil
 	}
 	var err error
-	if parts[0], err = encodeJSON(body); err != nil {
+	if parts[0], err = jsonv2.Marshal(body, jsonOptions); err != nil {
 		return errEncoding
 	}
 	whole := slices.Concat(parts...)

@@ -3,9 +3,10 @@ package api
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"slices"
@@ -30,7 +31,7 @@ var errEncoding = errors.New("cannot encode the response as JSON")
 
 // writeJSON responds with a status and a JSON body.
 func (c Call) writeJSON(status int, body any) error {
-	text, err := encodeJSON(body)
+	text, err := jsonv2.Marshal(body, jsonOptions)
 	if err != nil {
 		c.api.Service.Logger.Error(errEncoding.Error(), zap.Error(err))
 		return errEncoding
@@ -45,14 +46,10 @@ func (c Call) writeEncoded(status int, text []byte) error {
 	return c.write(status, append(text, '\n'))
 }
 
-// encodeJSON marshals v without escaping <, > and &, so that attributes round-trip unchanged.
-func encodeJSON(v any) ([]byte, error) {
-	var buf bytes.Buffer
-	encoder := json.NewEncoder(&buf)
-	encoder.SetEscapeHTML(false)
-	err := encoder.Encode(v)
-	return bytes.TrimSuffix(buf.Bytes(), []byte("\n")), err
-}
+// jsonOptions keep the rules of encoding/json, but reject unknown fields. They do not escape <, > and &, so that
+// attributes round-trip unchanged.
+var jsonOptions = jsonv2.JoinOptions(json.DefaultOptionsV1(),
+	jsonv2.RejectUnknownMembers(true), jsontext.EscapeForHTML(false))
 
 // readBody reads the whole request body. On success the result is non-nil.
 func (c Call) readBody(limit int) ([]byte, error) {
@@ -108,7 +105,9 @@ func (c Call) parseJSON(body []byte, v any) error {
 	if bytes.HasPrefix(body, []byte("\ufeff")) {
 		return problem.BadRequest("The body starts with a byte order mark, which JSON forbids. Send UTF-8 without one.")
 	}
-	if first := bytes.TrimSpace(body); len(first) > 0 && first[0] != '{' {
+	if first := bytes.TrimSpace(body); len(first) == 0 {
+		return problem.BadRequest("The body is empty; send JSON.")
+	} else if first[0] != '{' {
 		return problem.BadRequest("The body must be a JSON object.")
 	}
 	if err := c.reserveDecoded(body, v); err != nil {
@@ -125,19 +124,11 @@ func decodeJSON(text []byte, v any) error {
 	if !utf8.Valid(text) {
 		return errors.New("the text is not UTF-8")
 	}
-	// A Decoder would copy and scan the body of every session write twice more. It is needed only to describe an error.
+	// Unmarshal would scan the body of every session write once more. It is needed only to describe an error.
 	if a, ok := v.(*attributes); ok && json.Valid(text) && a.UnmarshalJSON(text) == nil {
 		return nil
 	}
-	decoder := json.NewDecoder(bytes.NewReader(text))
-	decoder.DisallowUnknownFields()
-	if err := decoder.Decode(v); err != nil {
-		return err
-	}
-	if _, err := decoder.Token(); !errors.Is(err, io.EOF) {
-		return errors.New("there is more text after the JSON value")
-	}
-	return nil
+	return jsonv2.Unmarshal(text, v, jsonOptions)
 }
 
 // jsonProblem describes an error from decodeJSON.
@@ -145,8 +136,6 @@ func jsonProblem(err error) problem.Problem {
 	var syntax *json.SyntaxError
 	var kind *json.UnmarshalTypeError
 	switch {
-	case errors.Is(err, io.EOF):
-		return problem.BadRequest("The body is empty; send JSON.")
 	case errors.As(err, &syntax):
 		return problem.BadRequest("The body is not JSON: %v at byte %d.", syntax, syntax.Offset)
 	case errors.As(err, &kind):
