@@ -1,4 +1,4 @@
-package klatch
+package klatch_test
 
 import (
 	"errors"
@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	. "klatch"
+	"klatch/internal/testkit/nodetest"
 	"klatch/session"
 )
 
@@ -26,9 +28,9 @@ func TestOpenRequiresANameWithAStore(t *testing.T) {
 
 func TestProgramsShareUsersOnlyUnderOneName(t *testing.T) {
 	store := "sqlite:" + filepath.Join(t.TempDir(), "klatch.db")
-	shop := open(t, Config{Application: "shop", Store: store, Gossip: "127.0.0.1:0"})
-	twin := open(t, Config{Application: "shop", Store: store, Gossip: "127.0.0.1:0"})
-	wiki := open(t, Config{Application: "wiki", Store: store, Gossip: "127.0.0.1:0"})
+	shop := nodetest.Open(t, Config{Application: "shop", Store: store, Gossip: "127.0.0.1:0"})
+	twin := nodetest.Open(t, Config{Application: "shop", Store: store, Gossip: "127.0.0.1:0"})
+	wiki := nodetest.Open(t, Config{Application: "wiki", Store: store, Gossip: "127.0.0.1:0"})
 	ctx := t.Context()
 	events, err := wiki.Events(ctx, "user:admin")
 	if err != nil {
@@ -78,27 +80,5 @@ func TestProgramsShareUsersOnlyUnderOneName(t *testing.T) {
 	}
 	if err := other.LogoutUserIn(ctx, "admin", "shop"); err != nil || userIn(shop) != "" {
 		t.Errorf("LogoutUserIn(shop) = %v and leaves the user %q, want nobody", err, userIn(shop))
-	}
-}
-
-func TestDefaultStoreBelongsToTheFirstUnnamedProgram(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "klatch-data")
-	for _, tt := range []struct {
-		what     string
-		names    []string
-		accepted bool
-	}{
-		{"the first program", []string{"example.com/shop", "shop/main.go"}, true},
-		{"its restart", []string{"example.com/shop", "shop/main.go"}, true},
-		{"the same by go run main.go", []string{"shop/main.go"}, true},
-		{"the same from another checkout", []string{"example.com/shop", "build/main.go"}, true},
-		{"its tests", nil, true},
-		{"another command of its module", []string{"example.com/shop/wiki", "wiki/main.go"}, false},
-		{"another file by go run", []string{"shop/wiki.go"}, false},
-	} {
-		err := claimDefaultStore(dir, tt.names)
-		if (err == nil) != tt.accepted || (err != nil && !strings.Contains(err.Error(), "example.com/shop,")) {
-			t.Errorf("%s: got %v, want accepted = %t, or else an error that names the owner", tt.what, err, tt.accepted)
-		}
 	}
 }

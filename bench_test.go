@@ -1,4 +1,4 @@
-package klatch
+package klatch_test
 
 import (
 	"context"
@@ -8,7 +8,9 @@ import (
 	"testing"
 	"time"
 
+	. "klatch"
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/nodetest"
 	"klatch/session"
 )
 
@@ -34,15 +36,15 @@ func BenchmarkSessionChange(b *testing.B) {
 }
 
 func benchmarkSession(b *testing.B, method string, visits func(*session.Current) int) {
-	node := open(b, Config{Store: "memory:", Cookie: Cookie{Secure: SecureNever}})
+	node := nodetest.Open(b, Config{Store: "memory:", Cookie: Cookie{Secure: SecureNever}})
 	created, cookie, err := node.Sessions().Create(b.Context(), session.Draft{Values: map[string]any{"visits": 2}})
 	if err != nil {
 		b.Fatal(err)
 	}
 	testkit.WaitFor(b, 30*time.Second, "a read from memory", func() bool {
-		before := storeOperations(node)
+		before := nodetest.StoreOperations(node)
 		_, err := node.Sessions().Load(b.Context(), created.ID(), session.LoadOptions{})
-		return err == nil && node.Ready() && storeOperations(node) == before
+		return err == nil && node.Ready() && nodetest.StoreOperations(node) == before
 	})
 	handler := node.Middleware(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		if visits(session.From(r)) < 2 {
@@ -64,7 +66,7 @@ func benchmarkSession(b *testing.B, method string, visits func(*session.Current)
 // Unlike in BenchmarkCacheHit, the entries do not fit in the CPU cache.
 func BenchmarkCacheHitManyKeys(b *testing.B) {
 	load := func(_ context.Context, key string) (int, error) { return strconv.Atoi(key) }
-	cache := NewCache(open(b, Config{Store: "memory:"}), "numbers", load, CacheOptions[string, int]{})
+	cache := NewCache(nodetest.Open(b, Config{Store: "memory:"}), "numbers", load, CacheOptions[string, int]{})
 	keys := make([]string, 1<<16)
 	for i := range keys {
 		keys[i] = strconv.Itoa(i)

@@ -1,4 +1,4 @@
-package klatch
+package klatch_test
 
 import (
 	"context"
@@ -8,18 +8,22 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	. "klatch"
+	"klatch/internal/testkit/nodetest"
 )
 
 func TestCacheDropsDeletedValueAfterItsTTL(t *testing.T) {
 	for staleIfError, want := range map[time.Duration]error{0: sql.ErrNoRows, -1: sql.ErrNoRows, time.Minute: nil} {
 		synctest.Test(t, func(t *testing.T) {
 			var deleted atomic.Bool
-			keys := NewCache(open(t, Config{Store: "memory:"}), "keys", func(context.Context, string) (string, error) {
-				if deleted.Load() {
-					return "", sql.ErrNoRows
-				}
-				return "ann", nil
-			}, CacheOptions[string, string]{TTL: time.Second, StaleIfError: staleIfError})
+			keys := NewCache(nodetest.Open(t, Config{Store: "memory:"}), "keys",
+				func(context.Context, string) (string, error) {
+					if deleted.Load() {
+						return "", sql.ErrNoRows
+					}
+					return "ann", nil
+				}, CacheOptions[string, string]{TTL: time.Second, StaleIfError: staleIfError})
 			if _, err := keys.Get(t.Context(), "key"); err != nil {
 				t.Fatal(err)
 			}
@@ -47,9 +51,10 @@ func TestCacheTTLDefaultsToTenMinutes(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var loads atomic.Int64
-			cache := NewCache(open(t, Config{Store: "memory:"}), "loads", func(context.Context, string) (int, error) {
-				return int(loads.Add(1)), nil
-			}, CacheOptions[string, int]{TTL: c.ttl})
+			cache := NewCache(nodetest.Open(t, Config{Store: "memory:"}), "loads",
+				func(context.Context, string) (int, error) {
+					return int(loads.Add(1)), nil
+				}, CacheOptions[string, int]{TTL: c.ttl})
 			if _, err := cache.Get(t.Context(), "key"); err != nil {
 				t.Fatal(err)
 			}

@@ -1,4 +1,4 @@
-package klatch
+package klatch_test
 
 import (
 	"context"
@@ -14,61 +14,26 @@ import (
 	"testing/synctest"
 	"time"
 
+	. "klatch"
 	"klatch/cluster"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"
+	"klatch/internal/testkit/nodetest"
 	"klatch/store"
 )
 
-type price struct {
-	Cents int
-	Brand string
-}
-
-// source is a fake database behind the caches.
-type source struct {
-	cents atomic.Int64
-	loads atomic.Int64
-	down  atomic.Bool
-}
-
-var errDown = errors.New("the database is down")
-
-func (s *source) load(_ context.Context, sku string) (price, error) {
-	s.loads.Add(1)
-	if s.down.Load() {
-		return price{}, errDown
-	}
-	if strings.HasPrefix(sku, "no ") {
-		return price{}, ErrNotFound
-	}
-	cents := int(s.cents.Load())
-	time.Sleep(time.Millisecond) // let writes race with the load
-	return price{cents, "acme"}, nil
-}
-
-func caches(
-	all []*Node, s *source, opts CacheOptions[string, price],
-) (caches []*Cache[string, price]) {
-	opts.Tags = func(_ string, p price) []string { return []string{p.Brand} }
-	for _, node := range all {
-		caches = append(caches, NewCache(node, "prices", s.load, opts))
-	}
-	return caches
-}
-
 func TestCacheLoadsEachValueOncePerCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var s source
-		s.cents.Store(7)
+		var s nodetest.Source
+		s.Cents.Store(7)
 		var reading sync.WaitGroup
-		all := simulatedNodes(t, 3)
-		for _, cache := range caches(all, &s, CacheOptions[string, price]{ErrorTTL: time.Minute}) {
+		all := nodetest.SimulatedNodes(t, 3)
+		for _, cache := range nodetest.Caches(all, &s, CacheOptions[string, nodetest.Price]{ErrorTTL: time.Minute}) {
 			for range 10 {
 				for i := range 20 {
 					reading.Go(func() {
 						if got, err := cache.Get(t.Context(), fmt.Sprint("tea ", i)); err != nil ||
-							got != (price{7, "acme"}) {
+							got != (nodetest.Price{7, "acme"}) {
 							t.Errorf("Get() = %v, %v, want {7 acme}, nil", got, err)
 						}
 						if _, err := cache.Get(t.Context(), "no tea"); !errors.Is(err, ErrNotFound) {
@@ -79,7 +44,7 @@ func TestCacheLoadsEachValueOncePerCluster(t *testing.T) {
 			}
 		}
 		reading.Wait()
-		if loads := s.loads.Load(); loads != 21 {
+		if loads := s.Loads.Load(); loads != 21 {
 			t.Errorf("got %d loads, want 21, one per key", loads)
 		}
 	})
@@ -88,15 +53,15 @@ func TestCacheLoadsEachValueOncePerCluster(t *testing.T) {
 func TestCacheInvalidateAppliesOnAllNodes(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
-	for name, invalidate := range map[string]func(*Cache[string, price]) error{
-		"by key": func(c *Cache[string, price]) error { return c.Invalidate(t.Context(), "tea", "coffee") },
-		"by tag": func(c *Cache[string, price]) error { return c.InvalidateTag(t.Context(), "acme") },
-		"all":    func(c *Cache[string, price]) error { return c.InvalidateAll(t.Context()) },
+	for name, invalidate := range map[string]func(*Cache[string, nodetest.Price]) error{
+		"by key": func(c *Cache[string, nodetest.Price]) error { return c.Invalidate(t.Context(), "tea", "coffee") },
+		"by tag": func(c *Cache[string, nodetest.Price]) error { return c.InvalidateTag(t.Context(), "acme") },
+		"all":    func(c *Cache[string, nodetest.Price]) error { return c.InvalidateAll(t.Context()) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			var s source
-			all := caches(nodes(t, 3), &s, CacheOptions[string, price]{TTL: time.Minute})
+			var s nodetest.Source
+			all := nodetest.Caches(nodetest.Nodes(t, 3), &s, CacheOptions[string, nodetest.Price]{TTL: time.Minute})
 			var floor atomic.Int64 // the lowest price that may still be returned
 			var reading sync.WaitGroup
 			stop := make(chan struct{})
@@ -119,12 +84,12 @@ func TestCacheInvalidateAppliesOnAllNodes(t *testing.T) {
 				}
 			}
 			for i := range 100 {
-				s.cents.Add(1)
+				s.Cents.Add(1)
 				if err := invalidate(all[i%3]); err != nil {
 					t.Error(err)
 					break
 				}
-				floor.Store(s.cents.Load())
+				floor.Store(s.Cents.Load())
 			}
 			close(stop)
 			reading.Wait()
@@ -134,36 +99,36 @@ func TestCacheInvalidateAppliesOnAllNodes(t *testing.T) {
 
 func TestCacheServesStaleWhileSourceIsDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var s source
-		s.cents.Store(7)
-		opts := CacheOptions[string, price]{TTL: 50 * time.Millisecond, StaleIfError: 5 * time.Minute}
-		cache := caches(simulatedNodes(t, 1), &s, opts)[0]
-		get := func() (price, error) { return cache.Get(t.Context(), "tea") }
+		var s nodetest.Source
+		s.Cents.Store(7)
+		opts := CacheOptions[string, nodetest.Price]{TTL: 50 * time.Millisecond, StaleIfError: 5 * time.Minute}
+		cache := nodetest.Caches(nodetest.SimulatedNodes(t, 1), &s, opts)[0]
+		get := func() (nodetest.Price, error) { return cache.Get(t.Context(), "tea") }
 		if _, err := get(); err != nil {
 			t.Fatal(err)
 		}
-		s.down.Store(true)
-		before := s.loads.Load()
+		s.Down.Store(true)
+		before := s.Loads.Load()
 		for end := time.Now().Add(300 * time.Millisecond); time.Now().Before(end); time.Sleep(time.Millisecond) {
 			if got, err := get(); err != nil || got.Cents != 7 {
 				t.Fatalf("Get() = %v, %v, want the stale price 7", got, err)
 			}
 		}
-		if loads := s.loads.Load() - before; loads != 1 {
+		if loads := s.Loads.Load() - before; loads != 1 {
 			t.Errorf("%d loads while the source was down, want 1", loads)
 		}
-		s.cents.Store(8)
-		s.down.Store(false)
+		s.Cents.Store(8)
+		s.Down.Store(false)
 		testkit.WaitFor(t, 30*time.Second, "the new price", func() bool {
 			got, err := get()
 			return err == nil && got.Cents == 8
 		})
-		s.down.Store(true)
+		s.Down.Store(true)
 		if err := cache.Invalidate(t.Context(), "tea"); err != nil {
 			t.Fatal(err)
 		}
-		if got, err := get(); !errors.Is(err, errDown) {
-			t.Errorf("Get() after Invalidate = %v, %v, want errDown", got, err)
+		if got, err := get(); !errors.Is(err, nodetest.ErrDown) {
+			t.Errorf("Get() after Invalidate = %v, %v, want nodetest.ErrDown", got, err)
 		}
 	})
 }
@@ -187,7 +152,7 @@ func TestCacheGetManyBatchesLoads(t *testing.T) {
 		for key := range 101 {
 			wanted = append(wanted, key)
 		}
-		all := simulatedNodes(t, 2)
+		all := nodetest.SimulatedNodes(t, 2)
 		first, second := NewCache(all[0], "texts", load, opts), NewCache(all[1], "texts", load, opts)
 		for _, cache := range []*Cache[int, string]{first, second} {
 			got, err := cache.GetMany(t.Context(), append(slices.Clone(wanted), 7))
@@ -203,7 +168,7 @@ func TestCacheGetManyBatchesLoads(t *testing.T) {
 
 func TestCacheReturnsLoadPanicAsError(t *testing.T) {
 	t.Parallel()
-	cache := NewCache(nodes(t, 1)[0], "bad", func(context.Context, string) (int, error) {
+	cache := NewCache(nodetest.Nodes(t, 1)[0], "bad", func(context.Context, string) (int, error) {
 		panic("no such table")
 	}, CacheOptions[string, int]{})
 	if _, err := cache.Get(t.Context(), "a"); err == nil || !strings.Contains(err.Error(), "no such table") {
@@ -217,8 +182,8 @@ func BenchmarkCacheHit(b *testing.B) {
 		b.Fatal(err)
 	}
 	defer node.Close()
-	var s source
-	cache := NewCache(node, "prices", s.load, CacheOptions[string, price]{TTL: time.Hour})
+	var s nodetest.Source
+	cache := NewCache(node, "prices", s.Load, CacheOptions[string, nodetest.Price]{TTL: time.Hour})
 	if _, err := cache.Get(b.Context(), "tea"); err != nil {
 		b.Fatal(err)
 	}
@@ -235,12 +200,12 @@ func BenchmarkCacheHit(b *testing.B) {
 
 func TestCacheReportsMisuseAsError(t *testing.T) {
 	t.Parallel()
-	cache := NewCache(nodes(t, 1)[0], "prices", func(context.Context, float64) (*price, error) {
+	cache := NewCache(nodetest.Nodes(t, 1)[0], "prices", func(context.Context, float64) (*nodetest.Price, error) {
 		return nil, nil
 	},
-		CacheOptions[float64, *price]{
-			Tags: func(_ float64, p *price) []string { return []string{p.Brand} },
-			LoadMany: func(_ context.Context, keys []float64) (map[float64]*price, error) {
+		CacheOptions[float64, *nodetest.Price]{
+			Tags: func(_ float64, p *nodetest.Price) []string { return []string{p.Brand} },
+			LoadMany: func(_ context.Context, keys []float64) (map[float64]*nodetest.Price, error) {
 				clear(keys)
 				return nil, nil
 			},
@@ -261,7 +226,7 @@ func TestCacheCodecSharesUnexportedFields(t *testing.T) {
 		var loads atomic.Int64
 		load := func(_ context.Context, key string) (private, error) { loads.Add(1); return private{key}, nil }
 		var caches []*Cache[string, private]
-		for _, node := range simulatedNodes(t, 2) {
+		for _, node := range nodetest.SimulatedNodes(t, 2) {
 			caches = append(caches, NewCache(node, "private", load, CacheOptions[string, private]{
 				Marshal: func(value any) ([]byte, error) { return []byte(value.(private).text), nil },
 				Unmarshal: func(data []byte, value any) error {
@@ -290,7 +255,7 @@ func TestCacheCodecSharesUnexportedFields(t *testing.T) {
 func TestCacheCodecSupportsRollingUpgrade(t *testing.T) {
 	t.Parallel()
 	load := func(_ context.Context, key int) (int, error) { return key, nil }
-	all := nodes(t, 2)
+	all := nodetest.Nodes(t, 2)
 	caches := []*Cache[int, int]{
 		NewCache(all[0], "numbers", load, CacheOptions[int, int]{}),
 		NewCache(all[1], "numbers", load, CacheOptions[int, int]{
@@ -308,13 +273,13 @@ func TestCacheCodecSupportsRollingUpgrade(t *testing.T) {
 
 func TestCacheIsBypassedAfterClose(t *testing.T) {
 	t.Parallel()
-	var s source
-	all := nodes(t, 1)
-	cache := caches(all, &s, CacheOptions[string, price]{})[0]
+	var s nodetest.Source
+	all := nodetest.Nodes(t, 1)
+	cache := nodetest.Caches(all, &s, CacheOptions[string, nodetest.Price]{})[0]
 	if _, err := cache.Get(t.Context(), "tea"); errors.Join(err, all[0].Close()) != nil {
 		t.Fatal(err, all[0].Close())
 	}
-	s.cents.Store(8) // invalidations no longer reach this node
+	s.Cents.Store(8) // invalidations no longer reach this node
 	if got, err := cache.Get(t.Context(), "tea"); err == nil && got.Cents != 8 {
 		t.Errorf("Get() after Close = %v, want the new price or an error", got)
 	}
@@ -322,13 +287,13 @@ func TestCacheIsBypassedAfterClose(t *testing.T) {
 
 func TestCacheInvalidateTagDropsErrors(t *testing.T) {
 	t.Parallel()
-	var s source
-	cache := caches(nodes(t, 1), &s, CacheOptions[string, price]{ErrorTTL: time.Hour})[0]
-	s.down.Store(true)
-	if _, err := cache.Get(t.Context(), "tea"); !errors.Is(err, errDown) {
+	var s nodetest.Source
+	cache := nodetest.Caches(nodetest.Nodes(t, 1), &s, CacheOptions[string, nodetest.Price]{ErrorTTL: time.Hour})[0]
+	s.Down.Store(true)
+	if _, err := cache.Get(t.Context(), "tea"); !errors.Is(err, nodetest.ErrDown) {
 		t.Fatal(err)
 	}
-	s.down.Store(false)
+	s.Down.Store(false)
 	if err := cache.InvalidateTag(t.Context(), "acme"); err != nil {
 		t.Fatal(err)
 	}
@@ -339,11 +304,12 @@ func TestCacheInvalidateTagDropsErrors(t *testing.T) {
 
 func TestCacheWorksWithLargeStaleIfError(t *testing.T) {
 	t.Parallel()
-	var s source
-	cache := caches(nodes(t, 1), &s, CacheOptions[string, price]{StaleIfError: 365 * 24 * time.Hour})[0]
+	var s nodetest.Source
+	cache := nodetest.Caches(nodetest.Nodes(t, 1), &s,
+		CacheOptions[string, nodetest.Price]{StaleIfError: 365 * 24 * time.Hour})[0]
 	for range 2 {
-		if _, err := cache.Get(t.Context(), "tea"); err != nil || s.loads.Load() != 1 {
-			t.Errorf("got %d loads and error %v, want 1 and nil", s.loads.Load(), err)
+		if _, err := cache.Get(t.Context(), "tea"); err != nil || s.Loads.Load() != 1 {
+			t.Errorf("got %d loads and error %v, want 1 and nil", s.Loads.Load(), err)
 		}
 	}
 }
@@ -353,12 +319,12 @@ func TestCacheWorksWithLargeStaleIfError(t *testing.T) {
 func withSlowSource(t *testing.T, delays []time.Duration, test func(*testing.T, *Cache[string, int])) {
 	synctest.Test(t, func(t *testing.T) {
 		var loads atomic.Int64
-		test(t, NewCache(open(t, Config{Store: "memory:"}), "slow",
+		test(t, NewCache(nodetest.Open(t, Config{Store: "memory:"}), "slow",
 			func(_ context.Context, key string) (int, error) {
 				number := int(loads.Add(1))
 				time.Sleep(delays[number-1])
 				if key == "bad" {
-					return 0, errDown
+					return 0, nodetest.ErrDown
 				}
 				return number, nil
 			}, CacheOptions[string, int]{TTL: 10 * time.Second, StaleIfError: 5 * time.Minute, ErrorTTL: time.Second}))
@@ -380,7 +346,7 @@ func TestCacheServesStaleWhileLoadHangs(t *testing.T) {
 func TestCacheErrorTTLStartsAtFailure(t *testing.T) {
 	withSlowSource(t, []time.Duration{2 * time.Second}, func(t *testing.T, cache *Cache[string, int]) {
 		for range 2 {
-			if _, err := cache.Get(t.Context(), "bad"); !errors.Is(err, errDown) {
+			if _, err := cache.Get(t.Context(), "bad"); !errors.Is(err, nodetest.ErrDown) {
 				t.Error(err)
 			}
 		}
@@ -389,21 +355,22 @@ func TestCacheErrorTTLStartsAtFailure(t *testing.T) {
 
 func TestCacheIsBypassedWhileTheNodeFailsClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var s source
-		cache := caches(simulatedNodesOn(t, newSharedStore(t), 2), &s, CacheOptions[string, price]{})[1]
+		var s nodetest.Source
+		cache := nodetest.Caches(nodetest.SimulatedNodesOn(t, nodetest.NewSharedStore(t), 2), &s,
+			CacheOptions[string, nodetest.Price]{})[1]
 		wantLoads := func(when string, want int64) {
-			s.loads.Store(0)
+			s.Loads.Store(0)
 			for range 3 {
 				if _, err := cache.Get(t.Context(), "tea"); err != nil {
 					t.Errorf("Get() %s = %v, want nil", when, err)
 				}
 			}
-			if got := s.loads.Load(); got != want {
+			if got := s.Loads.Load(); got != want {
 				t.Errorf("3 reads %s made %d loads, want %d", when, got, want)
 			}
 		}
 		wantLoads("with the store", 1)
-		link := lastStoreLink()
+		link := nodetest.LastStoreLink()
 		link.Inject(fake.Get|fake.Put, fake.Fail(store.ErrUnavailable))
 		time.Sleep(cluster.MaxLag + time.Millisecond)
 		wantLoads("while only the other node can write", 3)
@@ -416,7 +383,7 @@ func TestCacheReplacesHungLoadsAcrossTheNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var hang atomic.Bool
 		var all []*Cache[int, string]
-		for _, node := range simulatedNodesOn(t, newSharedStore(t), 3) {
+		for _, node := range nodetest.SimulatedNodesOn(t, nodetest.NewSharedStore(t), 3) {
 			all = append(all, NewCache(node, "texts", func(ctx context.Context, _ int) (string, error) {
 				if hang.Swap(false) {
 					<-ctx.Done()

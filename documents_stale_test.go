@@ -1,4 +1,4 @@
-package klatch
+package klatch_test
 
 import (
 	"context"
@@ -9,9 +9,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	. "klatch"
 	"klatch/internal/document"
 	"klatch/internal/record"
 	"klatch/internal/testkit/fake"
+	"klatch/internal/testkit/nodetest"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -55,7 +57,7 @@ func sell(doc *Document) error {
 // storeStock changes the document "stock" in the shared store, and notifies no node. An empty stock deletes it.
 func storeStock(t *testing.T, stock string) {
 	t.Helper()
-	engine := record.New(record.Options{Store: shared.records, Publisher: fake.Publisher{}, Writer: 1})
+	engine := record.New(record.Options{Store: nodetest.Shared.Records, Publisher: fake.Publisher{}, Writer: 1})
 	defer engine.Close()
 	m, err := document.New(document.Options{Records: engine, Tenant: proto.DefaultTenant})
 	if err != nil {
@@ -88,7 +90,7 @@ func stockOf(t *testing.T, get func(context.Context, string) (*Document, error))
 func withStock(t *testing.T, name, cached, stored string, test func(*testing.T, *Node)) {
 	t.Run(fmt.Sprintf("%s/cached=%s,stored=%s", name, cached, stored), func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			n := open(t, Config{Store: newSharedStore(t)})
+			n := nodetest.Open(t, Config{Store: nodetest.NewSharedStore(t)})
 			time.Sleep(5 * time.Second) // until the node knows that it is alone, and uses its cache
 			storeStock(t, cached)
 			stockOf(t, n.Documents().Get)
@@ -125,7 +127,7 @@ func TestDocumentUpdatesDoNotDependOnStaleEntries(t *testing.T) {
 func TestDocumentUpdatesReturnNoUncheckedError(t *testing.T) {
 	for name, update := range updateMethods {
 		withStock(t, name, "0", "5", func(t *testing.T, n *Node) {
-			lastStoreLink().Inject(fake.Transact, fake.Fail(store.ErrUnavailable))
+			nodetest.LastStoreLink().Inject(fake.Transact, fake.Fail(store.ErrUnavailable))
 			if err := update(t.Context(), n, sell); !errors.Is(err, store.ErrUnavailable) {
 				t.Errorf("got %v, want %v", err, store.ErrUnavailable)
 			}
@@ -180,7 +182,7 @@ func TestDocumentsUpdateStoreOperations(t *testing.T) {
 	} {
 		withStock(t, "Update", c.cached, c.stored, func(t *testing.T, n *Node) {
 			var got []fake.Method
-			lastStoreLink().Inject(fake.Get|fake.Put|fake.Transact, func(op *fake.Op) error {
+			nodetest.LastStoreLink().Inject(fake.Get|fake.Put|fake.Transact, func(op *fake.Op) error {
 				if op.Key.Kind == proto.KindDocument || op.Method == fake.Transact {
 					got = append(got, op.Method)
 				}

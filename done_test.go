@@ -1,4 +1,4 @@
-package klatch
+package klatch_test
 
 import (
 	"log/slog"
@@ -7,8 +7,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	. "klatch"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"
+	"klatch/internal/testkit/nodetest"
 	"klatch/internal/testkit/simstore"
 	"klatch/store/memory"
 )
@@ -17,9 +19,9 @@ func TestNodeWithATakenNameTellsItsProgram(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		config := Config{
 			Application: "shop", Name: "web", Gossip: "off", Logger: slog.New(slog.DiscardHandler),
-			Store: simstore.URL(t, storeLink{fake.NewStore(memory.New(memory.Options{}))}),
+			Store: simstore.URL(t, nodetest.StoreLink{Store: fake.NewStore(memory.New(memory.Options{}))}),
 		}
-		first := open(t, config)
+		first := nodetest.Open(t, config)
 		time.Sleep(time.Second)
 		second, err := Open(config)
 		if err != nil {

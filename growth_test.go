@@ -3,7 +3,6 @@
 package klatch_test
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +20,7 @@ import (
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/growth"
+	"klatch/internal/testkit/nodetest"
 	"klatch/session"
 )
 
@@ -239,7 +239,7 @@ func TestInvalidateGrowth(t *testing.T) {
 }
 
 func newFixture(t *testing.T, size, records int) *fixture {
-	node := open(t, klatch.Config{Store: growth.StoreURL, Logger: slog.New(slog.DiscardHandler)})
+	node := nodetest.Open(t, klatch.Config{Store: growth.StoreURL, Logger: slog.New(slog.DiscardHandler)})
 	f := &fixture{
 		ctx: t.Context(), node: node, sessions: node.Sessions(), documents: node.Documents(),
 		keys: strings.Fields(growth.Repeat("k#", " ", size)), values: map[string]any{},
@@ -257,19 +257,4 @@ func newFixture(t *testing.T, size, records int) *fixture {
 	must(t, errors.Join(err, f.documents.Put(f.ctx, "doc", f.document())))
 	f.id, f.cookie = created.ID(), cookie
 	return f
-}
-
-func open(t testing.TB, config klatch.Config) *klatch.Node {
-	t.Helper()
-	config.Application = cmp.Or(config.Application, "default")
-	node, err := klatch.Open(config)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := node.Close(); err != nil {
-			t.Error(err)
-		}
-	})
-	return node
 }

@@ -1,14 +1,11 @@
-package klatch
+package klatch_test
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net/http"
-	"net/http/cookiejar"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
@@ -18,64 +15,20 @@ import (
 	"testing"
 	"time"
 
+	. "klatch"
+	"klatch/internal/testkit/nodetest"
 	"klatch/session"
 )
 
-func open(t testing.TB, config Config) *Node {
-	t.Helper()
-	config.Application = cmp.Or(config.Application, "default")
-	node, err := Open(config)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := node.Close(); err != nil {
-			t.Error(err)
-		}
-	})
-	return node
-}
-
-// counter serves the page of examples/counter from node.
-func counter(t *testing.T, node *Node) (url string) {
-	t.Helper()
-	server := httptest.NewServer(node.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		fmt.Fprint(w, session.From(r).Add("visits", 1))
-	})))
-	t.Cleanup(server.Close)
-	return server.URL
-}
-
-func newBrowser(t *testing.T) *http.Client {
-	t.Helper()
-	jar, err := cookiejar.New(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return &http.Client{Jar: jar}
-}
-
-func expect(t *testing.T, browser *http.Client, url, want string) {
-	t.Helper()
-	response, err := browser.Get(url)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer response.Body.Close()
-	if body, err := io.ReadAll(response.Body); string(body) != want || err != nil {
-		t.Errorf("got %q, %v, want %q", body, err, want)
-	}
-}
-
 func TestZeroConfigPersistsSessions(t *testing.T) {
 	t.Chdir(t.TempDir())
-	browser := newBrowser(t)
+	browser := nodetest.NewBrowser(t)
 	for _, want := range []string{"1", "2"} {
 		node, err := Open(Config{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		expect(t, browser, counter(t, node), want)
+		nodetest.Expect(t, browser, nodetest.Counter(t, node), want)
 		if err := node.Close(); err != nil {
 			t.Error(err)
 		}
@@ -87,16 +40,16 @@ func TestZeroConfigPersistsSessions(t *testing.T) {
 
 func TestOpenSharesSessionsWithinDirectory(t *testing.T) {
 	t.Chdir(t.TempDir())
-	first, second := counter(t, open(t, Config{})), counter(t, open(t, Config{}))
-	browser := newBrowser(t)
+	first, second := nodetest.Counter(t, nodetest.Open(t, Config{})), nodetest.Counter(t, nodetest.Open(t, Config{}))
+	browser := nodetest.NewBrowser(t)
 	for i := range 10 {
-		expect(t, browser, []string{first, second}[i%2], fmt.Sprint(i+1))
+		nodetest.Expect(t, browser, []string{first, second}[i%2], fmt.Sprint(i+1))
 	}
 }
 
 func TestCloseWaitsForInFlightRequests(t *testing.T) {
 	t.Chdir(t.TempDir())
-	node := open(t, Config{})
+	node := nodetest.Open(t, Config{})
 	running, goOn := make(chan struct{}), make(chan struct{})
 	server := httptest.NewServer(node.Middleware(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		close(running)
@@ -127,7 +80,7 @@ func TestCloseWaitsForInFlightRequests(t *testing.T) {
 func TestMiddlewareLogsRejectedChanges(t *testing.T) {
 	t.Chdir(t.TempDir())
 	var text bytes.Buffer
-	node := open(t, Config{Logger: slog.New(slog.NewTextHandler(&text, nil))})
+	node := nodetest.Open(t, Config{Logger: slog.New(slog.NewTextHandler(&text, nil))})
 	w := httptest.NewRecorder()
 	node.Middleware(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		_ = session.From(r).Set("big", strings.Repeat("x", 5<<20))
@@ -138,7 +91,7 @@ func TestMiddlewareLogsRejectedChanges(t *testing.T) {
 }
 
 func TestEventsReportUserSessions(t *testing.T) {
-	node := open(t, Config{Store: "memory:"})
+	node := nodetest.Open(t, Config{Store: "memory:"})
 	if _, err := node.Events(t.Context(), "weather"); err == nil {
 		t.Error("Events(weather) succeeded, want an error")
 	}
@@ -153,8 +106,8 @@ func TestEventsReportUserSessions(t *testing.T) {
 	})))
 	t.Cleanup(server.Close)
 	url := server.URL
-	expect(t, newBrowser(t), url+"?user=bob", "")
-	expect(t, newBrowser(t), url+"?user=ann", "")
+	nodetest.Expect(t, nodetest.NewBrowser(t), url+"?user=bob", "")
+	nodetest.Expect(t, nodetest.NewBrowser(t), url+"?user=ann", "")
 	for event := range changes {
 		if event.User != "ann" || event.Session == "" || event.Cause != "created" {
 			t.Errorf("event = %+v, want the creation of ann's session", event)
@@ -164,13 +117,13 @@ func TestEventsReportUserSessions(t *testing.T) {
 }
 
 func TestDrainKeepsServing(t *testing.T) {
-	node := open(t, Config{Store: "memory:"})
+	node := nodetest.Open(t, Config{Store: "memory:"})
 	for deadline := time.Now().Add(30 * time.Second); !node.Ready(); time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("timed out waiting for the node to become ready")
 		}
 	}
-	url := counter(t, node)
+	url := nodetest.Counter(t, node)
 	node.Drain()
 	if node.Ready() {
 		t.Error("Ready() after Drain = true, want false")
@@ -182,13 +135,13 @@ func TestDrainKeepsServing(t *testing.T) {
 			t.Errorf("GET %s after Drain = %d, want 503", target, response.Code)
 		}
 	}
-	expect(t, newBrowser(t), url, "1")
+	nodetest.Expect(t, nodetest.NewBrowser(t), url, "1")
 }
 
 func TestConfigAppliesSettings(t *testing.T) {
 	t.Chdir(t.TempDir())
-	node := open(t, Config{Settings: map[string]string{"cookie.name": "shop"}})
-	response, err := http.Get(counter(t, node))
+	node := nodetest.Open(t, Config{Settings: map[string]string{"cookie.name": "shop"}})
+	response, err := http.Get(nodetest.Counter(t, node))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -215,7 +168,7 @@ func TestConfigLoggerReceivesLogs(t *testing.T) {
 }
 
 func TestDocumentsUpdateLosesNoWrites(t *testing.T) {
-	documents := open(t, Config{Store: "memory:"}).Documents()
+	documents := nodetest.Open(t, Config{Store: "memory:"}).Documents()
 	var writers sync.WaitGroup
 	for range 20 {
 		writers.Go(func() {
@@ -254,7 +207,7 @@ func TestDocumentsUpdateLosesNoWrites(t *testing.T) {
 }
 
 func TestDocumentsTransactIsAtomic(t *testing.T) {
-	documents := open(t, Config{Store: "memory:"}).Documents()
+	documents := nodetest.Open(t, Config{Store: "memory:"}).Documents()
 	ids := []string{"a", "b", "c"}
 	for _, id := range ids {
 		if err := documents.Put(t.Context(), id, &Document{Body: make([]byte, 20)}); err != nil {
@@ -321,7 +274,7 @@ func TestDocumentsTransactIsAtomic(t *testing.T) {
 }
 
 func TestOnceIsIdempotent(t *testing.T) {
-	node := open(t, Config{Store: "memory:"})
+	node := nodetest.Open(t, Config{Store: "memory:"})
 	add := func(tx *Tx) error {
 		doc, err := tx.Get("n")
 		if err == nil {
@@ -349,7 +302,7 @@ func TestOnceIsIdempotent(t *testing.T) {
 
 func TestOnceIsIdempotentAcrossNodes(t *testing.T) {
 	store := "sqlite:" + filepath.Join(t.TempDir(), "klatch.db")
-	nodes := []*Node{open(t, Config{Store: store}), open(t, Config{Store: store})}
+	nodes := []*Node{nodetest.Open(t, Config{Store: store}), nodetest.Open(t, Config{Store: store})}
 	add := func(tx *Tx) error {
 		count, err := tx.Get("count")
 		if err != nil {
@@ -416,7 +369,7 @@ func readFlag(t testing.TB, all []*Node, want int) {
 
 func TestGetLatestSeesWritesOnEveryNode(t *testing.T) {
 	t.Parallel()
-	all := nodes(t, 3)
+	all := nodetest.Nodes(t, 3)
 	for i := range 9 {
 		writeFlag(t, all[i%len(all)], i)
 		readFlag(t, all, i)
@@ -440,20 +393,6 @@ func TestOpenExplainsInvalidConfig(t *testing.T) {
 			_ = node.Close()
 		} else if !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("Open() = %v, want an error with %q and no password", err, want)
-		}
-	}
-}
-
-func TestSplitUser(t *testing.T) {
-	for url, want := range map[string][3]string{
-		"couchbase://app:hunter2@db1:1,db2/shop?scope=s": {"couchbase://db1:1,db2/shop?scope=s", "app", "hunter2"},
-		"couchbase://app:p%40ss%2F@db1/shop":             {"couchbase://db1/shop", "app", "p@ss/"},
-		"couchbase://db1,db2/shop":                       {"couchbase://db1,db2/shop"},
-		"sqlite:data@home/klatch.db":                     {"sqlite:data@home/klatch.db"},
-		"sqlite:///data/me@home/klatch.db":               {"sqlite:///data/me@home/klatch.db"},
-	} {
-		if rest, user, password := splitUser(url); [3]string{rest, user, string(password)} != want {
-			t.Errorf("splitUser(%q) = %q, %q, %q, want %q", url, rest, user, string(password), want)
 		}
 	}
 }

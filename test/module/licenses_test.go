@@ -24,9 +24,9 @@ func licenses(t *testing.T, dir, pkg string) (notices, complaints string, err er
 }
 
 func TestLicensesCoverEveryReleasedPlatform(t *testing.T) {
-	platforms := matches(t, "Makefile", `^ALL_PLATFORMS := (.+)`)
+	platforms := matches(t, "deploy/deploy.mk", `^ALL_PLATFORMS := (.+)`)
 	if len(platforms) != 1 {
-		t.Fatalf("the Makefile sets ALL_PLATFORMS to %q, want one list", platforms)
+		t.Fatalf("deploy.mk sets ALL_PLATFORMS to %q, want one list", platforms)
 	}
 	t.Setenv("CGO_ENABLED", "0")
 	for platform := range strings.FieldsSeq(platforms[0]) {

@@ -29,7 +29,8 @@ func TestMakeToolsIsTheOnlyInstaller(t *testing.T) {
 		t.Fatal("the pattern does not match test/tools.sh")
 	}
 	scripts, err := exec.CommandContext(t.Context(), "find", "../../deploy", "../../internal", "../../test",
-		"-name", "node_modules", "-prune", "-o", "-name", "*.sh", "!", "-name", "tools.sh", "-print").Output()
+		"-name", "node_modules", "-prune", "-o", "(", "-name", "*.sh", "-o", "-name", "*.mk", ")",
+		"!", "-name", "tools.sh", "-print").Output()
 	if err != nil {
 		t.Fatal(err)
 	}

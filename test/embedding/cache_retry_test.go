@@ -1,4 +1,4 @@
-package klatch
+package embedding
 
 import (
 	"context"
@@ -7,9 +7,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	. "klatch"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/netsim"
+	"klatch/internal/testkit/nodetest"
 	"klatch/store"
 )
 
@@ -33,9 +35,9 @@ func forEachFailedInvalidation(t *testing.T, scenario func(t *testing.T, c retry
 				c := newRetryCluster(t)
 				scenario(t, c, func(nodes ...int) {
 					for _, node := range nodes {
-						fault.inject(shared.links[node].Store)
+						fault.inject(nodetest.Shared.Links[node].Store)
 					}
-					c.source.cents.Store(1)
+					c.source.Cents.Store(1)
 					ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 					defer cancel()
 					if invalidations[i](ctx, c.caches[0], "0") == nil {
@@ -50,15 +52,15 @@ func forEachFailedInvalidation(t *testing.T, scenario func(t *testing.T, c retry
 type retryCluster struct {
 	network *netsim.Network
 	nodes   []*Node
-	caches  []*Cache[string, price]
-	source  *source
+	caches  []*Cache[string, nodetest.Price]
+	source  *nodetest.Source
 }
 
 func newRetryCluster(t *testing.T) retryCluster {
-	c := retryCluster{source: new(source)}
-	c.network, c.nodes = simulatedCluster(t, newSharedStore(t), 3)
+	c := retryCluster{source: new(nodetest.Source)}
+	c.network, c.nodes = nodetest.SimulatedCluster(t, nodetest.NewSharedStore(t), 3)
 	t.Cleanup(func() { injectOnAllLinks(nil) })
-	c.caches = caches(c.nodes, c.source, CacheOptions[string, price]{})
+	c.caches = nodetest.Caches(c.nodes, c.source, CacheOptions[string, nodetest.Price]{})
 	wantCents(t, "at first", 0, c.caches...)
 	return c
 }
@@ -69,19 +71,19 @@ func (c retryCluster) closeFirst() {
 	c.nodes[0] = c.nodes[1]
 }
 
-// wantRecovery ends the outage, and checks that the caches have the new price, and keep it in memory again.
-func (c retryCluster) wantRecovery(t *testing.T, caches ...*Cache[string, price]) {
+// wantRecovery ends the outage, and checks that the caches have the new nodetest.Price, and keep it in memory again.
+func (c retryCluster) wantRecovery(t *testing.T, caches ...*Cache[string, nodetest.Price]) {
 	t.Helper()
 	injectOnAllLinks(nil)
 	time.Sleep(2 * time.Minute)
 	wantCents(t, "after the outage", 1, caches...)
-	c.source.cents.Store(2)
+	c.source.Cents.Store(2)
 	wantCents(t, "with the value cached again", 1, caches...)
 }
 
 // unstoredGauge is a metrics.Writer that looks for the problem invalidations-unstored.
 type unstoredGauge struct {
-	operationSum
+	nodetest.OperationSum
 	active bool
 }
 
@@ -93,7 +95,7 @@ func (g *unstoredGauge) Gauge(name, _ string, n float64, labels ...string) {
 
 func reportsUnstored(n *Node) bool {
 	var gauge unstoredGauge
-	nodeOf(n).WriteMetrics(&gauge)
+	nodetest.Inner(n).WriteMetrics(&gauge)
 	return gauge.active
 }
 
@@ -160,16 +162,16 @@ func TestFailedInvalidationReachesThePeersAfterAPartition(t *testing.T) {
 // Without its store, the first node cannot verify that the second shares it.
 func TestFailedInvalidationReachesAPeerThatJoinsDuringTheOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		url, prices := newSharedStore(t), new(source)
-		network, first := simulatedCluster(t, url, 1)
+		url, prices := nodetest.NewSharedStore(t), new(nodetest.Source)
+		network, first := nodetest.SimulatedCluster(t, url, 1)
 		defer injectOnAllLinks(nil)
-		shared.links[0].Inject(allMethods, fake.Fail(store.ErrUnavailable))
-		second := openSimulated(t, network, Config{Store: url}, 2)
+		nodetest.Shared.Links[0].Inject(allMethods, fake.Fail(store.ErrUnavailable))
+		second := nodetest.OpenSimulated(t, network, Config{Store: url}, 2)
 		defer second.Close()
-		both := caches([]*Node{first[0], second}, prices, CacheOptions[string, price]{})
+		both := nodetest.Caches([]*Node{first[0], second}, prices, CacheOptions[string, nodetest.Price]{})
 		time.Sleep(time.Minute)
 		wantCents(t, "at first", 0, both[1])
-		prices.cents.Store(1)
+		prices.Cents.Store(1)
 		wantCents(t, "before the invalidation", 0, both[1])
 
 		if both[0].Invalidate(t.Context(), "0") == nil {
@@ -183,8 +185,8 @@ func TestFailedInvalidationReachesAPeerThatJoinsDuringTheOutage(t *testing.T) {
 func TestCloseHandsOverAnInvalidationInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newRetryCluster(t)
-		shared.links[0].Inject(allMethods, hang)
-		c.source.cents.Store(1)
+		nodetest.Shared.Links[0].Inject(allMethods, hang)
+		c.source.Cents.Store(1)
 		go func() { _ = c.caches[0].Invalidate(t.Context(), "0") }() // it fails
 		synctest.Wait()
 		c.closeFirst()
@@ -200,7 +202,7 @@ func TestFailedInvalidationIsHandedToEachPeerOnce(t *testing.T) {
 		fail(0)
 		time.Sleep(10 * time.Second)
 		wantCents(t, "after the first node has told the second", 1, c.caches[1])
-		c.source.cents.Store(2)
+		c.source.Cents.Store(2)
 		time.Sleep(20 * time.Second)
 		wantCents(t, "with the value cached again", 1, c.caches[1])
 	})
@@ -212,11 +214,11 @@ func TestCanceledInvalidationStopsCachingOnlyUntilItIsStored(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		for cents := 1; cents < 10; cents++ {
-			c.source.cents.Store(int64(cents))
+			c.source.Cents.Store(int64(cents))
 			_ = c.caches[0].Invalidate(ctx, "0") // it may fail
 			time.Sleep(50 * time.Millisecond)
 			wantCents(t, "after the invalidation", cents, c.caches...)
-			c.source.cents.Store(-1)
+			c.source.Cents.Store(-1)
 			wantCents(t, "with the value cached again", cents, c.caches...)
 		}
 	})

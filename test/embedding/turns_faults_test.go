@@ -1,4 +1,4 @@
-package klatch
+package embedding
 
 import (
 	"fmt"
@@ -10,11 +10,13 @@ import (
 	"testing"
 	"time"
 
+	. "klatch"
 	"klatch/internal/sessiondb"
 	"klatch/internal/sessiondb/actions"
 	"klatch/internal/sessiondb/turns"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/netsim"
+	"klatch/internal/testkit/nodetest"
 )
 
 // siteFault befalls the node with the index i.
@@ -32,7 +34,7 @@ var siteFaults = []siteFault{
 		report(s.t, s.nodes[i].Close())
 	}},
 	{"addition", func(s *site, _ int) {
-		added := openSimulated(s.t, s.network, s.config, len(s.nodes)+1)
+		added := nodetest.OpenSimulated(s.t, s.network, s.config, len(s.nodes)+1)
 		s.t.Cleanup(func() { report(s.t, added.Close()) })
 		s.enlist(added)
 	}},
@@ -40,7 +42,7 @@ var siteFaults = []siteFault{
 
 // owner returns the index of the node that owns the turn of a session of the middleware.
 func (b *shopper) owner() int {
-	db := nodeOf(b.nodes[0]).Sessions()
+	db := nodetest.Inner(b.nodes[0]).Sessions()
 	token, _ := sessiondb.ParseToken(b.cookie.Value)
 	s, err := db.LoadCookie(b.t.Context(), new(sessiondb.Session), token, sessiondb.LoadOptions{})
 	if err != nil {

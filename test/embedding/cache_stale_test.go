@@ -1,4 +1,4 @@
-package klatch
+package embedding
 
 import (
 	"context"
@@ -11,11 +11,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	. "klatch"
 	"klatch/cluster"
 	"klatch/internal/clock"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/netsim"
+	"klatch/internal/testkit/nodetest"
 	"klatch/store"
 )
 
@@ -28,14 +30,14 @@ func hang(op *fake.Op) error {
 }
 
 func injectOnAllLinks(fault fake.Fault) {
-	for _, link := range shared.links {
+	for _, link := range nodetest.Shared.Links {
 		link.Inject(allMethods, fault)
 	}
 }
 
 // nodesWithoutGossip starts count nodes on a new shared store, and waits until they know of each other.
 func nodesWithoutGossip(t *testing.T, count int) (all []*Node) {
-	url := newSharedStore(t)
+	url := nodetest.NewSharedStore(t)
 	for i := range count {
 		node, err := Open(Config{Application: "default", Store: url, Name: fmt.Sprint("n", i), Gossip: "off"})
 		if err != nil {
@@ -49,7 +51,7 @@ func nodesWithoutGossip(t *testing.T, count int) (all []*Node) {
 }
 
 // slowestPage reads the same twenty keys for the given time, and returns the duration of the slowest round.
-func slowestPage(t *testing.T, cache *Cache[string, price], during time.Duration) (slowest time.Duration) {
+func slowestPage(t *testing.T, cache *Cache[string, nodetest.Price], during time.Duration) (slowest time.Duration) {
 	for end := time.Now().Add(during); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 		began := time.Now()
 		for key := range 20 {
@@ -71,18 +73,18 @@ func TestMaxStaleKeepsHittingAfterACrash(t *testing.T) {
 		for _, maxStale := range []time.Duration{0, 20 * time.Second} {
 			t.Run(fmt.Sprint(name, " store/", maxStale), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					var s source
-					network, all := simulatedCluster(t, newSharedStore(t), 3)
-					cache := caches(all, &s, CacheOptions[string, price]{MaxStale: maxStale})[0]
+					var s nodetest.Source
+					network, all := nodetest.SimulatedCluster(t, nodetest.NewSharedStore(t), 3)
+					cache := nodetest.Caches(all, &s, CacheOptions[string, nodetest.Price]{MaxStale: maxStale})[0]
 					slowestPage(t, cache, 30*time.Second) // by then, the last store read is older than maxStale
 					network.Crash(netsim.Addr(3))
 					injectOnAllLinks(fault)
-					lastStoreLink().Inject(allMethods, fake.Fail(store.ErrUnavailable))
+					nodetest.LastStoreLink().Inject(allMethods, fake.Fail(store.ErrUnavailable))
 					defer injectOnAllLinks(nil)
-					s.loads.Store(0)
+					s.Loads.Store(0)
 					slowest := slowestPage(t, cache, 17*time.Second)
-					t.Logf("the slowest page took %v, with %d loads in all", slowest, s.loads.Load())
-					if got, want := slowest == 0 && s.loads.Load() == 0, maxStale > 0; got != want {
+					t.Logf("the slowest page took %v, with %d loads in all", slowest, s.Loads.Load())
+					if got, want := slowest == 0 && s.Loads.Load() == 0, maxStale > 0; got != want {
 						t.Errorf("all reads came from memory: got %v, want %v", got, want)
 					}
 				})
@@ -93,15 +95,16 @@ func TestMaxStaleKeepsHittingAfterACrash(t *testing.T) {
 
 func TestMaxStaleHitsWithoutGossip(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var s source
-		all := caches(nodesWithoutGossip(t, 2), &s, CacheOptions[string, price]{MaxStale: 10 * time.Second})
+		var s nodetest.Source
+		all := nodetest.Caches(nodesWithoutGossip(t, 2), &s,
+			CacheOptions[string, nodetest.Price]{MaxStale: 10 * time.Second})
 		injectOnAllLinks(fake.Delay(4 * time.Millisecond))
 		slowestPage(t, all[0], time.Second)
 		time.Sleep(time.Minute)
 		if slowest := slowestPage(t, all[0], time.Minute); slowest > 0 {
 			t.Errorf("a page took %v, want no wait", slowest)
 		}
-		s.cents.Store(8)
+		s.Cents.Store(8)
 		began := time.Now()
 		if err := all[1].Invalidate(t.Context(), "0"); err != nil {
 			t.Fatal(err)
@@ -111,7 +114,7 @@ func TestMaxStaleHitsWithoutGossip(t *testing.T) {
 	})
 }
 
-func wantCents(t *testing.T, when string, want int, all ...*Cache[string, price]) {
+func wantCents(t *testing.T, when string, want int, all ...*Cache[string, nodetest.Price]) {
 	t.Helper()
 	for i, cache := range all {
 		if got, err := cache.Get(t.Context(), "0"); err != nil || got.Cents != want {
@@ -121,16 +124,20 @@ func wantCents(t *testing.T, when string, want int, all ...*Cache[string, price]
 }
 
 // invalidations are the ways to remove a key from one of the caches.
-var invalidations = []func(ctx context.Context, c *Cache[string, price], key string) error{
-	func(ctx context.Context, c *Cache[string, price], key string) error { return c.Invalidate(ctx, key) },
-	func(ctx context.Context, c *Cache[string, price], _ string) error {
+var invalidations = []func(ctx context.Context, c *Cache[string, nodetest.Price], key string) error{
+	func(ctx context.Context, c *Cache[string, nodetest.Price], key string) error {
+		return c.Invalidate(ctx, key)
+	},
+	func(ctx context.Context, c *Cache[string, nodetest.Price], _ string) error {
 		return c.InvalidateTag(ctx, "acme")
 	},
-	func(ctx context.Context, c *Cache[string, price], _ string) error { return c.InvalidateAll(ctx) },
+	func(ctx context.Context, c *Cache[string, nodetest.Price], _ string) error {
+		return c.InvalidateAll(ctx)
+	},
 }
 
 func TestMaxStaleAppliesKnownInvalidationsWithoutTheStore(t *testing.T) {
-	tooManyToTrack := func(ctx context.Context, c *Cache[string, price], _ string) error {
+	tooManyToTrack := func(ctx context.Context, c *Cache[string, nodetest.Price], _ string) error {
 		keys := make([]string, 17_000)
 		for i := range keys {
 			keys[i] = fmt.Sprint(i)
@@ -139,13 +146,13 @@ func TestMaxStaleAppliesKnownInvalidationsWithoutTheStore(t *testing.T) {
 	}
 	for _, invalidate := range append(slices.Clone(invalidations), tooManyToTrack) {
 		synctest.Test(t, func(t *testing.T) {
-			var s source
-			nodes := simulatedNodesOn(t, newSharedStore(t), 2)
-			all := caches(nodes, &s, CacheOptions[string, price]{MaxStale: time.Hour})
+			var s nodetest.Source
+			nodes := nodetest.SimulatedNodesOn(t, nodetest.NewSharedStore(t), 2)
+			all := nodetest.Caches(nodes, &s, CacheOptions[string, nodetest.Price]{MaxStale: time.Hour})
 			wantCents(t, "at first", 0, all...)
 
-			lastStoreLink().Inject(allMethods, fake.Fail(store.ErrUnavailable))
-			s.cents.Store(1)
+			nodetest.LastStoreLink().Inject(allMethods, fake.Fail(store.ErrUnavailable))
+			s.Cents.Store(1)
 			if invalidate(t.Context(), all[1], "0") == nil {
 				t.Fatal("an invalidation succeeded without the store")
 			}
@@ -153,10 +160,10 @@ func TestMaxStaleAppliesKnownInvalidationsWithoutTheStore(t *testing.T) {
 			injectOnAllLinks(nil)
 			time.Sleep(5 * time.Second)
 			wantCents(t, "after the store has returned", 1, all...)
-			s.cents.Store(2)
+			s.Cents.Store(2)
 			wantCents(t, "with the value cached again", 1, all...)
 
-			lastStoreLink().Inject(allMethods, fake.Fail(store.ErrUnavailable))
+			nodetest.LastStoreLink().Inject(allMethods, fake.Fail(store.ErrUnavailable))
 			defer injectOnAllLinks(nil)
 			if err := invalidate(t.Context(), all[0], "0"); err != nil {
 				t.Fatal(err)
@@ -175,14 +182,14 @@ func TestMaxStaleBoundsEveryRead(t *testing.T) {
 			var nodes []*Node
 			var network *netsim.Network
 			if gossip {
-				network, nodes = simulatedCluster(t, newSharedStore(t), count)
+				network, nodes = nodetest.SimulatedCluster(t, nodetest.NewSharedStore(t), count)
 				defer network.Heal()
 			} else {
 				nodes = nodesWithoutGossip(t, count)
 			}
 			defer injectOnAllLinks(nil)
-			var s source
-			all := caches(nodes, &s, CacheOptions[string, price]{MaxStale: maxStale})
+			var s nodetest.Source
+			all := nodetest.Caches(nodes, &s, CacheOptions[string, nodetest.Price]{MaxStale: maxStale})
 			var working sync.WaitGroup
 			end := time.Now().Add(3 * time.Minute)
 			repeat := func(pause time.Duration, step func(node, key int)) {
@@ -194,7 +201,7 @@ func TestMaxStaleBoundsEveryRead(t *testing.T) {
 			}
 			repeat(12*time.Second, func(node, _ int) {
 				faults := []fake.Fault{nil, nil, nil, hang, fake.Fail(store.ErrUnavailable)}
-				shared.links[node].Inject(allMethods, faults[rand.N(len(faults))])
+				nodetest.Shared.Links[node].Inject(allMethods, faults[rand.N(len(faults))])
 				if gossip && rand.N(4) == 0 {
 					network.Heal()
 				} else if gossip {
@@ -205,7 +212,7 @@ func TestMaxStaleBoundsEveryRead(t *testing.T) {
 			var own [count][keys]atomic.Int64
 			var overdue [keys]atomic.Int64
 			repeat(time.Second, func(node, key int) {
-				cents := s.cents.Add(1)
+				cents := s.Cents.Add(1)
 				if invalidations[rand.N(len(invalidations))](t.Context(), all[node], fmt.Sprint(key)) == nil {
 					time.AfterFunc(maxStale, func() { overdue[key].Store(cents) })
 				}

@@ -1,4 +1,4 @@
-package klatch
+package embedding
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"
+	"klatch/internal/testkit/nodetest"
 	"klatch/proto"
 	"klatch/session"
 )
@@ -154,7 +155,7 @@ func TestTurnsCostNoStoreOperation(t *testing.T) {
 					s.mu.Unlock()
 					return op.Apply()
 				}
-				for _, link := range shared.links {
+				for _, link := range nodetest.Shared.Links {
 					link.Inject(fake.Get|fake.Put, count)
 				}
 				for range 30 {

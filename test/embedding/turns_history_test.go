@@ -1,4 +1,4 @@
-package klatch
+package embedding
 
 import (
 	"crypto/rand"

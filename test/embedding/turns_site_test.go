@@ -1,4 +1,4 @@
-package klatch
+package embedding
 
 import (
 	"context"
@@ -14,7 +14,9 @@ import (
 
 	upstream "github.com/alexedwards/scs/v2"
 
+	. "klatch"
 	"klatch/internal/testkit/netsim"
+	"klatch/internal/testkit/nodetest"
 	"klatch/session"
 	"klatch/session/gorilla"
 	"klatch/session/scs"
@@ -143,10 +145,10 @@ func onSites(t *testing.T, name string, library sessionLibrary, turns string, te
 		t.Run(name+"/"+mode, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := &site{t: t, library: library}
-				s.config = Config{Store: newSharedStore(t), Settings: map[string]string{
+				s.config = Config{Store: nodetest.NewSharedStore(t), Settings: map[string]string{
 					"session.mode": mode, "session.turns": turns, "cookie.secure": "never",
 				}}
-				s.network, s.nodes = simulatedClusterWith(t, s.config, 3)
+				s.network, s.nodes = nodetest.SimulatedClusterWith(t, s.config, 3)
 				for _, n := range s.nodes {
 					s.enlist(n)
 				}
