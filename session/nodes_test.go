@@ -177,7 +177,7 @@ func (n *nodes) expectContent(s *sessiondb.Session, want map[string]string) {
 	}
 }
 
-func (n *nodes) acquire(node int, id string) *locks.Lease {
+func (n *nodes) acquire(node int, id string) *sessiondb.Locked {
 	n.t.Helper()
 	l, err := n.all[node].Acquire(n.t.Context(), id, locks.Options{})
 	if err != nil {
@@ -187,7 +187,7 @@ func (n *nodes) acquire(node int, id string) *locks.Lease {
 	return l
 }
 
-func (n *nodes) release(l *locks.Lease) {
+func (n *nodes) release(l *sessiondb.Locked) {
 	n.t.Helper()
 	if err := l.Release(n.t.Context()); err != nil {
 		n.t.Error(err)

@@ -245,11 +245,11 @@ func TestRotateIsNotOverwrittenByWaiter(t *testing.T) {
 			}
 		})
 		time.Sleep(time.Second)
-		login.Session().Set("x", sessiondb.Bytes([]byte("1")))
-		n.rotate(0, login.Session())
+		login.Session.Set("x", sessiondb.Bytes([]byte("1")))
+		n.rotate(0, login.Session)
 		n.release(login)
 		waiting.Wait()
-		if got := n.value(login.Session().ID(), "x"); got != "1" {
+		if got := n.value(login.Session.ID(), "x"); got != "1" {
 			t.Errorf("x = %s, want 1", got)
 		}
 	})

@@ -75,7 +75,8 @@ func TestLoginByAnotherUserInheritsNothing(t *testing.T) {
 			t.Errorf("got user %q, timeouts %s and %s, Remember %t, created %s; want a new session of bob",
 				got.User(), got.Idle(), got.Absolute(), token.Remember, got.Created())
 		}
-		if devices, err := users.Of(n.all[0].Scope).Devices(t.Context(), "bob"); len(devices) != 1 || devices[0].Label != "" {
+		devices, err := users.Of(n.all[0].Scope).Devices(t.Context(), "bob")
+		if len(devices) != 1 || devices[0].Label != "" {
 			t.Errorf("Devices(bob) = %v, %v, want one without a label", devices, err)
 		}
 		n.expectGone(0, idOf(ann))

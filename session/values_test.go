@@ -46,7 +46,7 @@ func newBrowser(t *testing.T) *http.Client {
 	return &http.Client{Jar: jar, Transport: transport}
 }
 
-func browse(t *testing.T, browser *http.Client, url string) *http.Response {
+func browseTo(t *testing.T, browser *http.Client, url string) *http.Response {
 	t.Helper()
 	response, err := browser.Get(url)
 	if err != nil {
@@ -96,7 +96,7 @@ func TestCurrentTypedValues(t *testing.T) {
 		}
 	})
 	for _, url := range urls {
-		browse(t, browser, url)
+		browseTo(t, browser, url)
 	}
 }
 
@@ -120,7 +120,7 @@ func TestCurrentReadCreatesNoSession(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	if response := browse(t, browser, urls[0]); len(response.Cookies()) != 0 || n.store.Succeeded(fake.Put) != 0 {
+	if response := browseTo(t, browser, urls[0]); len(response.Cookies()) != 0 || n.store.Succeeded(fake.Put) != 0 {
 		t.Errorf("got cookies %v and %d writes, want none", response.Cookies(), n.store.Succeeded(fake.Put))
 	}
 }
@@ -156,11 +156,11 @@ func TestCurrentAddIsAtomic(t *testing.T) {
 				running.Wait()
 			})
 			for i := range requests {
-				browse(t, browser, urls[i%len(urls)]+"/saving")
+				browseTo(t, browser, urls[i%len(urls)]+"/saving")
 			}
 			var running sync.WaitGroup
 			for i := range requests {
-				running.Go(func() { browse(t, browser, urls[i%len(urls)]) })
+				running.Go(func() { browseTo(t, browser, urls[i%len(urls)]) })
 			}
 			running.Wait()
 			response, err := browser.Get(urls[0] + "/read")
@@ -202,19 +202,19 @@ func TestLoginAndLogout(t *testing.T) {
 		value, _, _ := strings.Cut(r.Cookies()[0].Value, "~")
 		return value
 	}
-	before := browse(t, phone, urls[0]+"/cart")
-	after := browse(t, phone, urls[1]+"/login")
+	before := browseTo(t, phone, urls[0]+"/cart")
+	after := browseTo(t, phone, urls[1]+"/login")
 	if secret(before) == secret(after) || after.Header.Get("Cart") != "1" {
 		t.Errorf("got cookies %v and %v and cart %s, want a new secret and cart 1",
 			before.Cookies(), after.Cookies(), after.Header.Get("Cart"))
 	}
-	browse(t, laptop, urls[0]+"/login")
-	browse(t, laptop, urls[0]+"/cart")
-	if out := browse(t, phone, urls[2]+"/everywhere"); len(out.Cookies()) != 1 || out.Cookies()[0].MaxAge >= 0 {
+	browseTo(t, laptop, urls[0]+"/login")
+	browseTo(t, laptop, urls[0]+"/cart")
+	if out := browseTo(t, phone, urls[2]+"/everywhere"); len(out.Cookies()) != 1 || out.Cookies()[0].MaxAge >= 0 {
 		t.Errorf("got cookies %v, want one expired cookie", out.Cookies())
 	}
 	for name, browser := range map[string]*http.Client{"phone": phone, "laptop": laptop} {
-		if cart := browse(t, browser, urls[1]).Header.Get("Cart"); cart != "0" {
+		if cart := browseTo(t, browser, urls[1]).Header.Get("Cart"); cart != "0" {
 			t.Errorf("the %s still has its session: cart %s", name, cart)
 		}
 	}
@@ -269,12 +269,12 @@ func TestSaveFailureKeepsSession(t *testing.T) {
 		w.Header().Set("User", s.User())
 		w.Header().Set("Flash", s.String("flash"))
 	})
-	browse(t, browser, urls[0]+"/login")
-	browse(t, browser, urls[0]+"/photo")
-	browse(t, browser, urls[0]+"/other")
+	browseTo(t, browser, urls[0]+"/login")
+	browseTo(t, browser, urls[0]+"/photo")
+	browseTo(t, browser, urls[0]+"/other")
 	n.store.Inject(fake.Put|fake.Delete, fake.Fail(store.ErrUnavailable))
-	browse(t, browser, urls[0]+"/logout")
-	if page := browse(t, browser, urls[0]); page.Header.Get("User") != "ann" || page.Header.Get("Flash") == "" {
+	browseTo(t, browser, urls[0]+"/logout")
+	if page := browseTo(t, browser, urls[0]); page.Header.Get("User") != "ann" || page.Header.Get("Flash") == "" {
 		t.Errorf("got user %q and flash %q, want ann and the message", page.Header.Get("User"),
 			page.Header.Get("Flash"))
 	}
@@ -295,10 +295,10 @@ func TestPopKeepsConcurrentSet(t *testing.T) {
 			s.Add("visits", 1)
 		}
 	})
-	set = func() { browse(t, browser, urls[0]+"/set") }
-	browse(t, browser, urls[0])
-	browse(t, browser, urls[0]+"/slow")
-	if page := browse(t, browser, urls[0]+"/pop"); page.ContentLength != int64(len("saved")) {
+	set = func() { browseTo(t, browser, urls[0]+"/set") }
+	browseTo(t, browser, urls[0])
+	browseTo(t, browser, urls[0]+"/slow")
+	if page := browseTo(t, browser, urls[0]+"/pop"); page.ContentLength != int64(len("saved")) {
 		t.Errorf("got %d bytes, want the flash message", page.ContentLength)
 	}
 }

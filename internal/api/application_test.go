@@ -46,7 +46,7 @@ func (r *rig) devices(headers ...string) (ids []string) {
 
 // limitSessions sets session.per-user.
 func (r *rig) limitSessions(limit int, policy rules.OverLimit) {
-	r.tenant.Sessions = *r.manager.Tenant(r.tenant.Space, sessiondb.Settings{MaxSessions: limit, OverLimit: policy})
+	r.tenant.Sessions = *r.manager.ForTenant(r.tenant.Space, sessiondb.Settings{MaxSessions: limit, OverLimit: policy})
 }
 
 func TestApplicationCannotTouchAnothersSession(t *testing.T) {

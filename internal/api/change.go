@@ -59,7 +59,7 @@ type change struct {
 }
 
 // maxChangeBody returns the size limit of a change. It may replace a full session, and have another as its snapshot.
-func (c Call) maxChangeBody() int { return 2 * c.tenant.Sessions.MaxChangeBytes() }
+func (c Call) maxChangeBody() int { return 2 * c.tenant.Sessions.Settings.MaxChangeBytes() }
 
 // readChange reads and validates the request body, and admits a login. Only that of a rotation may be empty.
 func (c Call) readChange() (*change, error) {

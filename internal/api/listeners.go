@@ -47,8 +47,8 @@ func (c Call) claimEnded() error {
 }
 
 func (c Call) acknowledgeClaim() error {
-	listeners := c.sessions.Listeners()
-	err := listeners.Acknowledge(c.Context(), c.Request.PathValue("name"), c.Request.PathValue("receipt"))
+	queues := listeners.Of(c.sessions.Scope)
+	err := queues.Acknowledge(c.Context(), c.Request.PathValue("name"), c.Request.PathValue("receipt"))
 	if err != nil {
 		return err
 	}

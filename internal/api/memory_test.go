@@ -33,7 +33,7 @@ func newLargeRig(t *testing.T) *rig {
 	r := newRig(t)
 	served, _ := r.api.Service.Tenants.ByName("")
 	served.Documents = served.Documents.Tenant(served.Space, 1<<20)
-	served.Sessions = *r.manager.Tenant(served.Space, sessiondb.Settings{})
+	served.Sessions = *r.manager.ForTenant(served.Space, sessiondb.Settings{})
 	return r
 }
 

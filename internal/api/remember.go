@@ -64,7 +64,7 @@ func (c Call) forgetToken() error {
 	if err != nil {
 		return err
 	}
-	if err := c.sessions.Forget(c.Context(), token); err != nil {
+	if err := remember.Of(c.sessions).Forget(c.Context(), token); err != nil {
 		return err
 	}
 	return c.noContent()

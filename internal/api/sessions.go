@@ -47,7 +47,7 @@ func (a *attributes) UnmarshalJSON(text []byte) error {
 // readAttributes reads a request body whose members are attributes.
 func (c Call) readAttributes() (attributes, error) {
 	var a attributes
-	if err := c.readLimitedJSON(&a, c.tenant.Sessions.MaxChangeBytes()); err != nil {
+	if err := c.readLimitedJSON(&a, c.tenant.Sessions.Settings.MaxChangeBytes()); err != nil {
 		return nil, err
 	}
 	if isObject(a["attributes"]) {

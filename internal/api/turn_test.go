@@ -169,7 +169,7 @@ func TestEqualNewAttributeIsRefusedUnlessTheRequestIsAQuery(t *testing.T) {
 func TestExemptRouteNeitherWaitsNorBlocksButIsValidated(t *testing.T) {
 	r := newRig(t)
 	patterns, _ := races.ParsePatterns([]string{"POST /räume/:id"})
-	r.tenant.Sessions = *r.manager.Tenant(r.tenant.Space, sessiondb.Settings{NoWait: patterns})
+	r.tenant.Sessions = *r.manager.ForTenant(r.tenant.Space, sessiondb.Settings{NoWait: patterns})
 	cookie, poll := r.start(`{"n":1}`), action(1, "/r%C3%A4ume/tea/poll")
 	read := r.expectTurn(r.expect(200, "GET", current, "", cookie, poll), "")
 	r.expectTurn(r.expect(200, "GET", current, "", cookie, action(2, "/cart")), "at=n1")
@@ -221,7 +221,7 @@ func TestMalformedActionChangesNothingButKeepsNoLogoutOut(t *testing.T) {
 
 func TestActionsOverlapWithoutTurnsButLoseNothing(t *testing.T) {
 	r := newRig(t)
-	r.tenant.Sessions = *r.manager.Tenant(r.tenant.Space, sessiondb.Settings{NoTurns: true})
+	r.tenant.Sessions = *r.manager.ForTenant(r.tenant.Space, sessiondb.Settings{NoTurns: true})
 	cookie := r.start(`{"cart":[]}`)
 	for id, want := range []int{409, 200} {
 		read := r.expectTurn(r.expect(200, "GET", current, "", cookie, action(id, "/cart")), "")

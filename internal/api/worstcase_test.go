@@ -99,7 +99,7 @@ func (req worstRequest) measure(t *testing.T) (worst time.Duration, status int) 
 			})
 			return
 		}
-		r.api.Service.Tenants.(only).Sessions = *r.manager.Tenant(proto.DefaultTenant, sessiondb.Settings{})
+		r.api.Service.Tenants.(only).Sessions = *r.manager.ForTenant(proto.DefaultTenant, sessiondb.Settings{})
 		stored := numbered(nest(fill(`{%s}`, `"#":1`, len(req.body)/12), maxPatchDepth-1))
 		s, err := r.manager.Start(sessiondb.Draft{Attributes: map[string]sessiondb.Value{
 			"0": sessiondb.JSON([]byte(stored)),

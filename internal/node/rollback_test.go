@@ -100,7 +100,7 @@ func TestLogoutsSurviveFailoverToLaggingStandby(t *testing.T) {
 			if kind.Name == logouts.Everyone.Name {
 				space = "other"
 			}
-			all = append(all, n.Sessions().Tenant(space, n.Sessions().Settings))
+			all = append(all, n.Sessions().ForTenant(space, sessiondb.Settings(*n.Sessions().Settings)))
 		}
 		return all
 	}

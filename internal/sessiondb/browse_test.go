@@ -52,7 +52,8 @@ func TestBrowseAppliesFilters(t *testing.T) {
 		}
 		age := func() time.Duration { return time.Duration(random.IntN(2)*random.IntN(60)) * time.Second }
 		for range 100 {
-			f := browse.Filter{User: users[random.IntN(4)], MinAge: age(), MaxAge: age(), MinBytes: 2000 * random.IntN(2)}
+			f := browse.Filter{User: users[random.IntN(4)], MinAge: age(), MaxAge: age(),
+				MinBytes: 2000 * random.IntN(2)}
 			var want []string
 			for _, s := range all {
 				age := time.Since(s.Created())

@@ -126,7 +126,8 @@ func TestOneSessionDoesNotFillTheQueue(t *testing.T) {
 					repeat(n, s, i)
 				}
 				time.Sleep(2 * rules.TTLSlack)
-				n.succeed(listeners.Trimmer(n.all[0].Sessions)(t.Context(), quota.Trim{Tenant: proto.DefaultTenant, Class: quota.Notices}))
+				n.succeed(listeners.Trimmer(n.all[0].Sessions)(t.Context(),
+					quota.Trim{Tenant: proto.DefaultTenant, Class: quota.Notices}))
 				n.expectStored(proto.KindNotice, 1000)
 			})
 		})

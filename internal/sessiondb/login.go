@@ -194,7 +194,8 @@ func (m *Manager) tryTransition(
 	return p, saved, err
 }
 
-// awaitUsers waits in the queue of each user record that a transition will write, judging by what the request has loaded.
+// awaitUsers waits in the queue of each user record that a transition will write, judging by what the request has
+// loaded.
 func (m *Manager) awaitUsers(ctx context.Context, t *rules.Transition) ([]*writequeue.Place, error) {
 	var loaded rules.Chain
 	if !t.View.IsNew() {

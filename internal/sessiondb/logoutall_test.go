@@ -208,7 +208,8 @@ func (n *nodes) resumeSweeps(tenants ...string) (stop func()) {
 	var running sync.WaitGroup
 	for _, m := range n.all {
 		running.Go(func() {
-			logoutall.Of(m.Scope).ResumeSweeps(ctx, slices.Values(tenants), clock.Rounds{}, func(err error) { n.t.Error(err) })
+			logoutall.Of(m.Scope).ResumeSweeps(ctx, slices.Values(tenants), clock.Rounds{},
+				func(err error) { n.t.Error(err) })
 		})
 	}
 	return func() {

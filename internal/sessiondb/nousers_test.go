@@ -22,7 +22,8 @@ func TestManagerReportsTenantsWithoutUsersOnce(t *testing.T) {
 		}
 		create(0, "login", "ann")
 		elsewhere := create(1, "read", "ann")
-		if _, err := n.all[0].ForTenant("read", Settings{}).Load(t.Context(), elsewhere.ID(), LoadOptions{}); err != nil {
+		_, err := n.all[0].ForTenant("read", Settings{}).Load(t.Context(), elsewhere.ID(), LoadOptions{})
+		if err != nil {
 			t.Fatal(err)
 		}
 		for tenant, count := range map[string]int{

@@ -114,7 +114,8 @@ func TestRevokedSessionOutlivesItsUserRecord(t *testing.T) {
 		if users, sessions := n.count(proto.KindUser), n.count(proto.KindSession); users != 0 || sessions != 2 {
 			t.Fatalf("got %d user records and %d sessions, want 0 and 2", users, sessions)
 		}
-		if page, err := browse.Of(n.all[2].Scope).Page(t.Context(), browse.Filter{}, pager.Paging{}); err != nil || len(page.Items) != 0 {
+		page, err := browse.Of(n.all[2].Scope).Page(t.Context(), browse.Filter{}, pager.Paging{})
+		if err != nil || len(page.Items) != 0 {
 			t.Errorf("Browse() = %+v, %v, want no session", page.Items, err)
 		}
 		n.expectGone(2, first.ID())
@@ -165,8 +166,10 @@ func TestUserRecordsAreCharged(t *testing.T) {
 func TestEndedSessionHoldsNothing(t *testing.T) {
 	remove := func(n *nodes, m *Manager, s *Session) { _, _ = m.Delete(n.t.Context(), s.ID()) }
 	for name, end := range map[string]func(*nodes, *Manager, *Session){
-		"logout":     remove,
-		"revocation": func(n *nodes, m *Manager, _ *Session) { _, _ = users.Of(m.Scope).LogoutUser(n.t.Context(), "ann") },
+		"logout": remove,
+		"revocation": func(n *nodes, m *Manager, _ *Session) {
+			_, _ = users.Of(m.Scope).LogoutUser(n.t.Context(), "ann")
+		},
 		"full store": func(n *nodes, m *Manager, s *Session) {
 			n.store.Inject(fake.Put, fake.Fail(store.ErrNoSpace))
 			remove(n, m, s)

@@ -37,7 +37,8 @@ func TestTenantIsolation(t *testing.T) {
 			if _, err := m.Delete(t.Context(), s.ID()); err != nil {
 				t.Errorf("tenant %s: Delete() = %v, want nil", m.Tenant, err)
 			}
-			if err := m.Locker().Release(t.Context(), s.ID(), lease.Session.Lease().Token); !errors.Is(err, rules.ErrNotFound) {
+			err := m.Locker().Release(t.Context(), s.ID(), lease.Session.Lease().Token)
+			if !errors.Is(err, rules.ErrNotFound) {
 				t.Errorf("tenant %s: Release() = %v, want ErrNotFound", m.Tenant, err)
 			}
 			if devices, err := users.Of(m.Scope).Devices(t.Context(), "ann"); err != nil || len(devices) != 0 {
@@ -61,7 +62,8 @@ func TestTenantIsolation(t *testing.T) {
 // settings of the session's tenant.
 func TestLeaseHandOffUsesTenantSettings(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
-		first, second := n.all[0].ForTenant("a", Settings{Sticky: true}), n.all[1].ForTenant("a", Settings{Sticky: true})
+		first, second := n.all[0].ForTenant("a", Settings{Sticky: true}),
+			n.all[1].ForTenant("a", Settings{Sticky: true})
 		s, err := first.Create(t.Context(), Draft{})
 		if err != nil {
 			t.Fatal(err)

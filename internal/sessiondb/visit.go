@@ -37,7 +37,7 @@ func (m *Manager) Open(ctx context.Context, token Token, opts LoadOptions) (*Ses
 }
 
 // LoadCookie loads the session of a cookie into spare, which must be empty, and returns it. The view may be hidden; see
-// [Session.Hide]. LoadCookie does not record the access; see [Manager.Touch].
+// [Session.Hide]. LoadCookie does not record the access; see [inflight.Keeper.Touch].
 func (m *Manager) LoadCookie(ctx context.Context, spare *Session, token Token, opts LoadOptions) (*Session, error) {
 	opts.After = max(opts.After, token.Version)
 	opts.Passive = true

@@ -13,7 +13,8 @@ func TestWatchUnregistersWhenItEnds(t *testing.T) {
 		s := n.login(0, "ann", "")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if err := n.all[0].InFlight.Watch(ctx, n.all[0].Key(s.ID()), s.Record(), false); !errors.Is(err, context.DeadlineExceeded) {
+		err := n.all[0].InFlight.Watch(ctx, n.all[0].Key(s.ID()), s.Record(), false)
+		if !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("Watch() = %v, want DeadlineExceeded", err)
 		}
 		if left := reflect.ValueOf(&n.all[0].Sessions.Wakeups).Elem().FieldByName("byKey").Len(); left != 0 {

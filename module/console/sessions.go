@@ -141,7 +141,8 @@ func sessionIn(r page.Request, tenant *node.Tenant, text string) (string, error)
 		}
 	}
 	if short, ok := rules.ParseShortID(value); ok {
-		found, err := browse.Of(tenant.Sessions.Scope).Page(r.Context(), browse.Filter{IDPrefix: short}, pager.Paging{Limit: 1})
+		found, err := browse.Of(tenant.Sessions.Scope).Page(r.Context(), browse.Filter{IDPrefix: short},
+			pager.Paging{Limit: 1})
 		if err != nil || len(found.Items) == 0 {
 			return "", err
 		}

@@ -19,6 +19,8 @@ import (
 	"go.uber.org/goleak"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/browse"
+	"klatch/internal/sessiondb/table"
 	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/pair"
 	"klatch/session"
@@ -300,7 +302,8 @@ func TestStorePersistsNoCredentials(t *testing.T) {
 	browser.Expect("/login", "")
 	token := browser.Cookies()[0].Value
 	attributes := 0
-	if err := nodes.Internal(0).List(t.Context(), func(s *sessiondb.Session) error {
+	if err := browse.Of(nodes.Internal(0).Scope).List(t.Context(), func(entry *table.Entry) error {
+		s := sessiondb.View(entry)
 		for name, v := range s.All() {
 			attributes++
 			if strings.Contains(s.ID()+name+string(v.Data), token) {

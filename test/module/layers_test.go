@@ -42,6 +42,22 @@ var layers = [][]string{
 	},
 }
 
+// sessionLayers is like layers for the packages in internal/sessiondb, which is ".". Each uses that core or is used by
+// it, so here a package may import only lower rows.
+var sessionLayers = [][]string{
+	{"modeltest"},
+	{"remember", "turns"},
+	{"replay"},
+	{"browse", "logoutall"},
+	{"."},
+	{"locks", "users", "listeners", "inflight", "reports"},
+	{"table"},
+	{"table/writequeue", "journal", "reminder"},
+	{"rules"},
+	{"actions"},
+	{"races"},
+}
+
 // storetest is the only package in another layer than its parent. It is public, for the authors of drivers.
 const storetest = "store/storetest"
 
@@ -112,13 +128,16 @@ func TestFoldersFormNoCycle(t *testing.T) {
 
 func TestBrokenRuleRecognizesViolations(t *testing.T) {
 	for e, want := range map[edge]bool{
-		{"session", "store/memory"}:                      false,
-		{"store/memory", "session"}:                      true,
-		{"cmd/klatch", "store/storetest"}:                true,
-		{".", "internal/api"}:                            true,
-		{"internal/unlisted", "proto"}:                   true,
-		{"cluster", "github.com/hashicorp/memberlist"}:   false,
-		{"session", "github.com/vmihailenco/msgpack/v5"}: true,
+		{"session", "store/memory"}:                              false,
+		{"store/memory", "session"}:                              true,
+		{"cmd/klatch", "store/storetest"}:                        true,
+		{"internal/sessiondb", "internal/sessiondb/locks"}:       false,
+		{"internal/sessiondb/locks", "internal/sessiondb"}:       true,
+		{"internal/sessiondb/users", "internal/sessiondb/locks"}: true,
+		{".", "internal/api"}:                                    true,
+		{"internal/unlisted", "proto"}:                           true,
+		{"cluster", "github.com/hashicorp/memberlist"}:           false,
+		{"session", "github.com/vmihailenco/msgpack/v5"}:         true,
 	} {
 		if rule := brokenRule(e); (rule != "") != want {
 			t.Errorf("brokenRule(%v) = %q, want a violation = %t", e, rule, want)
@@ -134,6 +153,10 @@ func brokenRule(e edge) string {
 		return e.from + " is in no layer; add it to the table"
 	case row(e.to) >= 0 && row(e.to) < row(e.from):
 		return "a package may not import a higher layer"
+	case under(e.from, sessiondb) && under(e.to, sessiondb) && sessionRow(e.to) <= sessionRow(e.from):
+		return "in " + sessiondb + ", a package may import only lower rows of sessionLayers"
+	case under(e.from, sessiondb) && sessionRow(e.from) < 0:
+		return e.from + " is not in sessionLayers; add it"
 	case library != "" && closest(e.from, owners[library]) == "":
 		return "it is reserved for " + strings.Join(owners[library], ", ")
 	}
@@ -144,6 +167,15 @@ func brokenRule(e edge) string {
 func row(pkg string) int {
 	dir := closest(pkg, slices.Concat(layers...))
 	return slices.IndexFunc(layers, func(dirs []string) bool { return slices.Contains(dirs, dir) })
+}
+
+const sessiondb = "internal/sessiondb"
+
+// sessionRow returns the index of a package in sessionLayers, or -1.
+func sessionRow(pkg string) int {
+	return slices.IndexFunc(sessionLayers, func(dirs []string) bool {
+		return slices.ContainsFunc(dirs, func(dir string) bool { return path.Join(sessiondb, dir) == pkg })
+	})
 }
 
 // closest returns the longest of dirs that is pkg or a parent of it, or "".

@@ -29,7 +29,8 @@ func (a *Agent) report(ctx context.Context, after int64) (Report, error) {
 		Ready: ready, State: state, Store: a.Node.DescribeStore(ctx), Ahead: ahead,
 		Samples: a.vitals.After(after), Problems: ActiveProblems(a.Problems),
 		Usage: describeUsage(a.Records.Quotas.Tenants()), Applications: a.Applications.Connected(),
-		Sessions: a.sessions(), Relayed: a.Relayed(), Unchecked: a.Sessions.Reports.Unchecked(), Racing: a.Sessions.Reports.Racing(),
+		Sessions: a.sessions(), Relayed: a.Relayed(), Unchecked: a.Sessions.Reports.Unchecked(),
+		Racing: a.Sessions.Reports.Racing(),
 	}
 	if a.LogLevel != nil {
 		r.LogLevel = a.LogLevel.String()

@@ -12,7 +12,7 @@ import (
 	"klatch/internal/sessiondb/table"
 )
 
-// Keeper does that for all tenants of a node. It is safe for concurrent use.
+// Keeper tracks the requests and the watches of all tenants of a node. It is safe for concurrent use.
 type Keeper struct {
 	sessions *table.Sessions
 	parts    [16]shard // requests pick a shard at random to reduce lock contention

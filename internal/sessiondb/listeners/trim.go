@@ -91,7 +91,8 @@ func (l Listeners) eachRetained(ctx context.Context, visit func(id string, ended
 	now := records.Skew.Now().Earliest
 	prefix := l.Key("")
 	return scanner.Each(ctx, records.Store, prefix, func(key proto.Key, stored store.Record) error {
-		if r, err := table.Decode(key, stored.Value); err == nil && r.Expired(now) && table.DeadClass(r) == quota.Ended {
+		r, err := table.Decode(key, stored.Value)
+		if err == nil && r.Expired(now) && table.DeadClass(r) == quota.Ended {
 			ended, _ := r.Deadline()
 			if !r.IsLive() {
 				ended = r.End.At.Time()

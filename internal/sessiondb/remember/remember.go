@@ -73,7 +73,9 @@ func (t Tokens) Issue(ctx context.Context, id, proof string, token sessiondb.Sec
 	}
 	tokens := t.db.ForTokens()
 	tokens.Application = tokens.Application.OrNamed(owner.Value.Application.String())
-	draft := sessiondb.Draft{Secret: tokenMark + token, Request: id, User: owner.Value.User, Idle: idle, Absolute: rules.Never}
+	draft := sessiondb.Draft{
+		Secret: tokenMark + token, Request: id, User: owner.Value.User, Idle: idle, Absolute: rules.Never,
+	}
 	if _, err := tokens.Create(ctx, draft); err != nil {
 		return err
 	}
@@ -89,7 +91,8 @@ func (t Tokens) Use(ctx context.Context, id, proof string, token sessiondb.Secre
 	if err != nil && !errors.Is(err, rules.ErrGone) {
 		return err
 	}
-	_, err = t.db.ForTokens().Update(ctx, tokenID(token), sessiondb.LoadOptions{Level: record.Latest}, sessiondb.Request{}, func(s *sessiondb.Session) error {
+	load := sessiondb.LoadOptions{Level: record.Latest}
+	_, err = t.db.ForTokens().Update(ctx, tokenID(token), load, sessiondb.Request{}, func(s *sessiondb.Session) error {
 		if owner != nil && s.User() != owner.Value.User {
 			return rules.ErrGone
 		}
@@ -115,7 +118,8 @@ func (t Tokens) loggedIn(ctx context.Context, id, proof string, level record.Lev
 		return nil, table.GoneIfNotFound(err)
 	}
 	now := t.db.Now()
-	if err := read.Chain.Writable(t.db.Sessions.AccessTo(read.Chain[0].Value, t.db.Sessions.Begin(now), proof), now); err != nil {
+	access := t.db.Sessions.AccessTo(read.Chain[0].Value, t.db.Sessions.Begin(now), proof)
+	if err := read.Chain.Writable(access, now); err != nil {
 		return nil, err
 	}
 	if live := read.Chain.Last(); live.Value.User != "" {

@@ -47,7 +47,8 @@ func (r Replayer) Receive(logout proto.Logout) {
 		case proto.KindEpoch:
 			_, _ = t.Epochs.Read(ctx, logout.Key.Tenant, record.Latest) // see table.Epochs.decodeChecked
 		case proto.KindUser:
-			if user, err := t.Users.Get(ctx, logout.Key, t.Want(record.Latest)); err == nil && user.Value.Shows(logout) {
+			user, err := t.Users.Get(ctx, logout.Key, t.Want(record.Latest))
+			if err == nil && user.Value.Shows(logout) {
 				t.Logouts.Add(logout)
 			}
 		}

@@ -17,7 +17,8 @@ import (
 const racingMemory = time.Hour
 
 // NoteConflict lists a save that has ended with result or err, if it has lost or won a race. It then completes the
-// Result, which is that of the RaceError if err is one. Other packages call it only after [rules.Rules.ValidateDecoded].
+// Result, which is that of the RaceError if err is one. Other packages call it only after
+// [rules.Rules.ValidateDecoded].
 func (t *Tenant) NoteConflict(route races.Route, result *rules.Result, err error) {
 	t.noteConflict(route, races.Overlap{}, result, err)
 }

@@ -53,7 +53,9 @@ type Tenant struct {
 // NewLog returns an empty Log.
 func NewLog(opts Options, now func() time.Time) *Log {
 	conflicts := races.NewLog()
-	return &Log{Rivals: races.NewRivals(conflicts), opts: opts, now: now, conflicts: conflicts, waits: races.NewWaitLog()}
+	return &Log{
+		Rivals: races.NewRivals(conflicts), opts: opts, now: now, conflicts: conflicts, waits: races.NewWaitLog(),
+	}
 }
 
 // Of returns the tenant with the given key prefix, which it adds if necessary.

@@ -31,11 +31,11 @@ type Request struct {
 	// makes Strict the default.
 	Seen Digests
 
-	// Wait is how long to wait if another request holds the lock; see LeaseOptions.
+	// Wait is how long to wait if another request holds the lock; see locks.Options.
 	Wait time.Duration
 	// BeforeWait, if set, is called before the write waits for the lock. Change runs again after the wait.
 	BeforeWait func()
-	// Lease is a client lease token from sessiondb.Locker.AcquireForClient. Leave it zero for a session obtained from a
+	// Lease is a client lease token from sessiondb.Manager.AcquireForClient. Leave it zero for a session obtained from a
 	// sessiondb.Lease.
 	Lease proto.Version
 	// Release releases the lease.

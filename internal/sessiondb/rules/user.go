@@ -154,7 +154,7 @@ func (r Rules) counted(listed []proto.UserSession) []proto.UserSession {
 //
 // A script that keeps no cookies logs in with each call, and would push its owner's browser off the list. So under a
 // large limit, there are more candidates than must go, and those that are in use are spared; see
-// sessiondb.UserIndex.choose.
+// users.Index.Choose.
 type Eviction struct {
 	Candidates []string // IDs, in the order in which they go
 	Spare      int      // how many of them can stay

@@ -99,7 +99,8 @@ func (t *Sessions) reap(
 	switch {
 	case errors.Is(err, store.ErrNoSpace):
 		err = cmp.Or(t.Erase(ctx, entry, cause), rules.ErrNotFound)
-	case errors.Is(err, record.ErrOutcomeUnknown): // the caller is reading, and must not conclude that it may have written
+	case errors.Is(err, record.ErrOutcomeUnknown):
+		// The caller is reading, and must not conclude that it may have written.
 		err = fmt.Errorf("%w: ending the session: %v", store.ErrUnavailable, err)
 	}
 	return ended, err

@@ -63,7 +63,9 @@ type LockObserver interface {
 }
 
 // New returns the tables of a node, which the caller must close. writable is [store.Writable] for the store's driver.
-func New(records *record.Engine, defaults *rules.Settings, locks LockObserver, writable func(proto.Key) error) *Sessions {
+func New(
+	records *record.Engine, defaults *rules.Settings, locks LockObserver, writable func(proto.Key) error,
+) *Sessions {
 	t := &Sessions{records: records, defaults: defaults, locks: locks, Cleanups: NewPool()}
 	t.Stopping, t.Stop = context.WithCancel(context.Background())
 	t.expiring = make(chan struct{}, expiryWorkers)

@@ -173,7 +173,8 @@ func (t *Sessions) commitRecords(
 // relist adds a write of the user's record to p, if p would make a session outlive that record. This is rare, and known
 // only once there is a plan, so relist reads the user itself instead of finding it in rules.Fetched.
 //
-// If the user's record must change, relist waits in its queue. The caller must end the returned place, even after an error.
+// If the user's record must change, relist waits in its queue. The caller must end the returned place, even after an
+// error.
 func (t *Sessions) relist(ctx context.Context, p *rules.Plan) (*writequeue.Place, error) {
 	i := slices.IndexFunc(p.Sessions, func(w rules.Write) bool { return rules.NeedsRelisting(w.Value) })
 	if i < 0 {

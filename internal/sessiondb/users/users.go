@@ -223,7 +223,8 @@ func (u Index) PruneLater(name string, listed []proto.UserSession) {
 			j := i + rand.N(len(listed)-i)
 			listed[i], listed[j] = listed[j], listed[i]
 		}
-		_ = u.Sessions.Users.Unlist(ctx, u.UserKey(name), u.FindDead(ctx, sample)...) // on failure, a later login prunes them
+		// On failure, a later login prunes them.
+		_ = u.Sessions.Users.Unlist(ctx, u.UserKey(name), u.FindDead(ctx, sample)...)
 	})
 }
 

@@ -37,7 +37,8 @@ func OfOneUser() []Kind {
 			settings := sessiondb.Settings(*m.Settings)
 			defer m.ForTenant(proto.TenantName(m.Tenant), settings)
 			settings.MaxSessions = 1
-			return errorOf(m.ForTenant(proto.TenantName(m.Tenant), settings).Create(ctx, sessiondb.Draft{User: s.User()}))
+			return errorOf(m.ForTenant(proto.TenantName(m.Tenant), settings).Create(ctx,
+				sessiondb.Draft{User: s.User()}))
 		}},
 		{"logout in place", func(ctx context.Context, m *sessiondb.Manager, s *sessiondb.Session) error {
 			return errorOf(m.SetUser(ctx, s, sessiondb.Login{Unbind: true}))
