@@ -94,7 +94,8 @@ func (s *simulation) wantLogoutToEndStream(a, b *machine) {
 	defer s.clients.Wait()
 	limit, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	if err := b.running().sessions.Watch(limit, id, loaded, false); !errors.Is(err, rules.ErrGone) {
+	err = b.running().sessions.InFlight.Watch(limit, loaded.Stored().Value.Key, loaded.Record(), false)
+	if !errors.Is(err, rules.ErrGone) {
 		s.t.Errorf("found by the stream: after %s, it ends with %v, want ErrGone", request, err)
 	}
 }

@@ -10,8 +10,10 @@ import (
 	"klatch/internal/config"
 	"klatch/internal/sessiondb"
 	"klatch/internal/sessiondb/journal"
+	"klatch/internal/sessiondb/remember"
 	"klatch/internal/sessiondb/replay"
 	"klatch/internal/sessiondb/rules"
+	"klatch/internal/sessiondb/users"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/logouts"
 	"klatch/proto"
@@ -192,9 +194,9 @@ func TestReplayedRevocationSparesOtherApplications(t *testing.T) {
 		n1, n2 := r.nodes[0], r.nodes[1]
 		shop, blog := logouts.LogIn(r.t, in(n1, "shop"), "1"), logouts.LogIn(r.t, in(n1, "blog"), "1")
 		const token = "a-remember-token-of-the-shop"
-		noError(r.t, in(n1, "shop").IssueToken(r.t.Context(), shop.ID, "", token, time.Hour))
+		noError(r.t, remember.Of(in(n1, "shop")).Issue(r.t.Context(), shop.ID, "", token, time.Hour))
 		promote := r.lag()
-		noError(r.t, second(in(n1, "shop").Users().LogoutUser(r.t.Context(), "1")))
+		noError(r.t, second(users.Of(in(n1, "shop").Scope).LogoutUser(r.t.Context(), "1")))
 		time.Sleep(time.Millisecond)
 		n1.crash()
 		promote()
@@ -202,7 +204,7 @@ func TestReplayedRevocationSparesOtherApplications(t *testing.T) {
 		r.restartAll()
 		n1.wantLoggedIn(shop, false)
 		n1.wantLoggedIn(blog, true)
-		if user, _, err := in(n1, "shop").Remembered(r.t.Context(), token); err == nil {
+		if user, _, err := remember.Of(in(n1, "shop")).Check(r.t.Context(), token); err == nil {
 			r.t.Errorf("the token logs %s in, want it ended", user)
 		}
 	})
