@@ -5,6 +5,7 @@
 //  2. It replaces each of its records with an intent, which holds the old record and the key of the commit record.
 //  3. It marks the commit record as done and adds the new records to it. This single write is the commit point.
 //  4. After Transact has returned, it replaces the intents with the new records and deletes the commit record.
+//     After a login, it first waits a moment, so that the session's next save does not have to.
 //
 // A reader that finds an intent also reads the commit record, and returns the old record before the commit point and
 // the new one after it. A writer waits for the transaction to be decided. After [lockTimeout] it assumes that the
@@ -65,6 +66,7 @@ type Store struct {
 	running task.Group // cleanUp, and the ends of transactions
 
 	background  *semaphore.Weighted // bytes held by transactions that have returned
+	delayed     *semaphore.Weighted // the same for those that wait for settleDelay
 	settlements settlements
 
 	mu        sync.Mutex              // guards the fields below
@@ -78,6 +80,7 @@ var _ store.Store = (*Store)(nil)
 // system clock is trusted.
 func New(base Base, clocks store.Clocks) *Store {
 	s := &Store{base: base, background: semaphore.NewWeighted(maxBackground), firstWait: map[proto.Key]time.Time{}}
+	s.delayed = semaphore.NewWeighted(maxBackground)
 	s.clocks = clocks.Or(time.Now)
 	s.settlements.seed = maphash.MakeSeed()
 	s.open, s.close = context.WithCancel(context.Background())

@@ -31,6 +31,10 @@ const (
 	// values and changeOverhead, which stands for its goroutines.
 	maxBackground  = 8 << 20
 	changeOverhead = 16 << 10
+	// settleDelay is how long the intents of a login stay. Meanwhile, each read of its records also reads the commit
+	// record, so only transactions of up to maxDelayedSize bytes wait. Together they hold at most maxBackground.
+	settleDelay    = 250 * time.Millisecond
+	maxDelayedSize = 256 << 10
 )
 
 // errInterrupted means that the attempt collided with another transaction or lost its commit record, and was rolled
@@ -129,10 +133,7 @@ func (t *transaction) prepare(ctx context.Context) error {
 
 // finish runs the last step of a transaction: in the background, unless that would exceed maxBackground.
 func (t *transaction) finish(step func(context.Context)) {
-	var size int64
-	for i, c := range t.changes {
-		size += int64(changeOverhead + len(c.Value) + len(t.views[i].Value))
-	}
+	size := t.size()
 	started := t.background.TryAcquire(size) && t.running.Go(func() {
 		defer t.background.Release(size)
 		withCleanupTime(step)
@@ -140,6 +141,14 @@ func (t *transaction) finish(step func(context.Context)) {
 	if !started {
 		withCleanupTime(step)
 	}
+}
+
+// size returns the bytes that the transaction holds after it has returned.
+func (t *transaction) size() (size int64) {
+	for i, c := range t.changes {
+		size += int64(changeOverhead + len(c.Value) + len(t.views[i].Value))
+	}
+	return size
 }
 
 // withCleanupTime runs a step that must not end with the caller's context.
@@ -357,18 +366,46 @@ func (t *transaction) commitTTL() time.Duration {
 	return longest + undecidedTTL
 }
 
-// complete returns the CAS values of a committed transaction, and starts to replace its intents with the new records.
-// If that fails for a record, cleanUp finishes the job.
+// complete returns the CAS values of a committed transaction, and sees to it that its intents are replaced with the new
+// records.
 func (t *transaction) complete() []store.CAS {
 	written := make([]store.CAS, len(t.changes))
+	for i, c := range t.commit.Changes {
+		if t.changes[i].Verb == store.Put {
+			written[i] = t.views[i].after(c).CAS
+		}
+	}
+	if !t.settleLater() {
+		t.finish(t.beginSettling())
+	}
+	return written
+}
+
+// settleLater replaces the intents of a login after settleDelay. It reports false if that does not apply.
+//
+// A save often follows a login at once. While the durable write that replaces an intent is in flight, the base accepts
+// no other, so the save would wait for it. Until then, the save can replace the intent itself.
+func (t *transaction) settleLater() bool {
+	isSession := func(c store.Change) bool { return c.Key.Kind == proto.KindSession }
+	size := t.size()
+	if size > maxDelayedSize || !slices.ContainsFunc(t.changes, isSession) || !t.delayed.TryAcquire(size) {
+		return false
+	}
+	return t.running.Go(func() {
+		defer t.delayed.Release(size)
+		_ = clock.Sleep(t.open, settleDelay) // Close ends the delay, and waits for the rest
+		withCleanupTime(t.beginSettling())
+	})
+}
+
+// beginSettling makes this Store's writers wait for the replacement of the intents, and returns the step that performs
+// it. If that fails for a record, cleanUp finishes the job.
+func (t *transaction) beginSettling() func(context.Context) {
 	pending := make([]*settlement, len(t.changes))
 	for i, c := range t.commit.Changes {
 		pending[i] = t.settlements.begin(c.Key, t.views[i].after(c).CAS)
-		if t.changes[i].Verb == store.Put {
-			written[i] = pending[i].cas
-		}
 	}
-	t.finish(func(ctx context.Context) {
+	return func(ctx context.Context) {
 		err := concurrently(len(pending), func(i int) (err error) {
 			defer close(pending[i].done)
 			pending[i].stored, err = t.settle(ctx, pending[i].key, t.views[i].after(t.commit.Changes[i]))
@@ -379,6 +416,5 @@ func (t *transaction) complete() []store.CAS {
 			return
 		}
 		t.deleteCommit(ctx)
-	})
-	return written
+	}
 }
