@@ -29,6 +29,39 @@ test("Passport's users can be listed and logged out", async (t) => {
   }
 });
 
+test("Passport's logout only deletes the session, and starts a guest's", async (t) => {
+  for (const plain of [false, true]) {
+    const site = await startSite(t, node, { plain });
+    const browser = site.browser();
+    await browser.visit(inOrder(login("ann"), set({ cart: 1 })));
+    const thief = site.browser(browser.cookies);
+    site.calls.length = 0;
+    await browser.visit(logout, "/", "POST");
+    const writes = site.calls.map(({ line }) => line.split("?")[0]).filter((line) => !line.startsWith("GET"));
+    assert.deepEqual(writes.slice(0, 2), ["DELETE /v1/session", "POST /v1/sessions"]);
+    assert.deepEqual([await browser.values(), await thief.values()], [{}, {}]);
+  }
+});
+
+test("a save that only looks like Passport's logout keeps the session, or fails the request", async (t) => {
+  function logOutInPlace(req) {
+    req.user = null;
+    delete req.session.passport.user;
+    return invoke(req.session, "save");
+  }
+  const outage = { status: 503, type: "urn:klatch:error:store-unavailable", clusterWide: true };
+  for (const plain of [false, true]) {
+    const site = await startSite(t, node, { plain });
+    const browser = site.browser();
+    await browser.visit(inOrder(login("ann"), set({ cart: 1 })));
+    site.fault = ({ line }) => (line.startsWith("GET") ? undefined : outage);
+    assert.equal((await browser.visit(logOutInPlace, "/", "POST")).status, 503);
+    site.fault = () => {};
+    assert.equal((await browser.visit(logOutInPlace, "/", "POST")).status, 200);
+    assert.deepEqual(await browser.values(), { cart: 1 });
+  }
+});
+
 test("a user whose name the API refuses can be logged out", async (t) => {
   const site = await startSite(t, node);
   for (const user of ["a".repeat(300), "..", "/", "a\ud83d"]) {
@@ -119,7 +152,10 @@ test("on a locked path, a replaced cookie has no session, but can log in", async
     await browser.visit(login("spender"));
     assert.deepEqual(await late.values(), {}, state);
     await late.visit(login("spender"));
-    assert.deepEqual(await late.values(), { user: "spender" }, state);
+    // A guest's balance moves to the cookie that is used, so it still exists once.
+    assert.deepEqual(await late.values(), { user: "spender", ...(state === "guest" && { balance: 1 }) }, state);
+    await late.visit(set({ balance: 0 }));
+    assert.equal((await browser.values()).balance, state === "guest" ? undefined : 1, state);
   }
 });
 

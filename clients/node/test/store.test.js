@@ -149,7 +149,7 @@ test("writes are retried when their response is lost", async (t) => {
     assert.deepEqual(await browser.values(), { a: 1, b: 1, user: "ann" });
     assert.equal((await browser.visit(logout, path)).status, 200);
   }
-  assert.deepEqual([seen.size, site.errors], [12, []]);
+  assert.deepEqual([seen.size, site.errors], [10, []]);
 });
 
 test("a failed read is an error, never a new session", async (t) => {

@@ -59,6 +59,8 @@ class Visit {
   // error. Such a "deferred" save is repeated before the response; see `save`.
   deferred;
 
+  #onRegenerate; // set while the save of a logout waits to see if a `regenerate` follows; see #saveUnlessRegenerated
+
   // The next two fields are arguments of the next save. They are fields, because a save comes through express-session's
   // `save` or `set`, which cannot pass them on.
   status; // the response's HTTP status, for the automatic save before that response; 200 on entering a locked block
@@ -238,7 +240,7 @@ class Visit {
     const written = observerOf(session)?.takeWrites() ?? [];
     const isLocked = this.stored.hasLock || this.#holders?.size > 0;
     this.#reach(Progress.ATTEMPTED);
-    await this.#enqueue(async () => {
+    const write = async () => {
       if (this.#ids.get(id) === "replaced") {
         throw new KlatchError(409, "session-gone", "the session has been regenerated");
       }
@@ -256,7 +258,23 @@ class Visit {
         if (stored.replaced && isDropped(error)) return;
         this.deferred = error;
       }
-    });
+    };
+    // Passport's `logout` sets `req.user` to null, removes the user from the session, and saves.
+    const isPassportLogout = session.req?.user === null && stored === this.stored && stored.user && !state.user;
+    if (deferrable && isPassportLogout && !this.pending) this.#saveUnlessRegenerated(write);
+    else await this.#enqueue(write);
+  }
+
+  /**
+   * Queues the save of a logout, whose caller is told at once that it has succeeded. Passport's callback then calls
+   * `regenerate`, which deletes the session. That makes the save superfluous, and it would take a whole transaction.
+   * After any other callback, `write` runs, and the response waits for it and reports its failure.
+   */
+  #saveUnlessRegenerated(write) {
+    const { promise: regenerates, resolve } = Promise.withResolvers();
+    this.#onRegenerate = resolve;
+    setImmediate(resolve, false);
+    this.#enqueue(async () => ((await regenerates) ? this.#identity.onUserRemoved() : write()));
   }
 
   /**
@@ -299,6 +317,7 @@ class Visit {
    * session would survive that logout.
    */
   regenerate({ session, sessionID }, generate, willSave) {
+    this.#onRegenerate?.(sessionID === this.stored.id);
     return this.#enqueue(async () => {
       // `req.session` has an ID under which this request has neither loaded nor saved a session, so there is nothing to
       // end.
