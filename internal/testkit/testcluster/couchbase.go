@@ -1,11 +1,13 @@
 package testcluster
 
 import (
+	"encoding/json"
 	"net/http"
 	"os/exec"
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 )
 
 // Couchbase is bin/cbserver, a simulated Couchbase cluster.
@@ -62,4 +64,24 @@ func (c *Couchbase) Requests() int {
 		c.t.Fatal(err)
 	}
 	return count
+}
+
+// CouchbaseWrite is a write that the servers have delayed.
+type CouchbaseWrite struct {
+	Key              string
+	Durable          bool
+	Arrived, Applied time.Time
+}
+
+// Writes returns the first writes since the last command "delay-writes", in the order of their arrival.
+func (c *Couchbase) Writes() (writes []CouchbaseWrite) {
+	c.t.Helper()
+	body, err := Get(strings.TrimPrefix(c.control, "http://"), "/writes", "")
+	if err == nil {
+		err = json.Unmarshal(body, &writes)
+	}
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return writes
 }

@@ -9,7 +9,8 @@
 //	lag DURATION                                  of persistence and replication
 //	delay-writes DURATION
 //
-// A GET of the control URL returns the number of requests that the servers have received.
+// A GET of the control URL returns the number of requests that the servers have received. A GET of /writes lists
+// the writes since the last delay-writes.
 package main
 
 import (
@@ -54,14 +55,17 @@ func serve(options cbnode.Options) error {
 	}
 	fmt.Printf("%s\naddresses %s\ncontrol http://%s\n", cluster.URL(), strings.Join(addresses, " "), listener.Addr())
 
-	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	var writes writeLog
+	handler := http.NewServeMux()
+	handler.Handle("GET /writes", &writes)
+	handler.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodGet {
 			fmt.Fprint(w, requests(cluster))
 			return
 		}
 		line, err := io.ReadAll(r.Body)
 		if err == nil {
-			err = control(cluster, string(line))
+			err = control(cluster, &writes, string(line))
 		}
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusBadRequest)
@@ -78,7 +82,7 @@ func requests(cluster *cbnode.Cluster) (sum uint64) {
 	return sum
 }
 
-func control(cluster *cbnode.Cluster, line string) error {
+func control(cluster *cbnode.Cluster, writes *writeLog, line string) error {
 	switch command, argument, _ := strings.Cut(line, " "); command {
 	case "rebalance":
 		cluster.Rebalance()
@@ -99,7 +103,7 @@ func control(cluster *cbnode.Cluster, line string) error {
 		if err != nil {
 			return err
 		}
-		cluster.SetHook(cbnode.OnWrites(cbnode.Always(cbnode.Action{Before: delay})))
+		cluster.SetHook(writes.restart(delay))
 	default:
 		index, err := strconv.Atoi(cmp.Or(argument, "0"))
 		if err != nil {
