@@ -68,6 +68,7 @@ nav:
       - frameworks/spring-boot.md
       - frameworks/spring-session.md
       - frameworks/tomcat.md
+      - frameworks/glassfish.md
       - frameworks/express.md
       - Hono and others: frameworks/hono.md
       - frameworks/django.md

@@ -135,6 +135,18 @@
       <scope>provided</scope>
     </dependency>
     <dependency>
+      <groupId>jakarta.enterprise</groupId>
+      <artifactId>jakarta.enterprise.cdi-api</artifactId>
+      <version>4.1.0</version>
+      <scope>provided</scope>
+      <exclusions>
+        <exclusion>
+          <groupId>jakarta.el</groupId>
+          <artifactId>*</artifactId>
+        </exclusion>
+      </exclusions>
+    </dependency>
+    <dependency>
       <groupId>org.springframework</groupId>
       <artifactId>spring-webflux</artifactId>
       <version>${spring.version}</version>
@@ -400,6 +412,7 @@
           <java>
             <includes>
               <include>src/**/*.java</include>
+              <include>glassfish/src/**/*.java</include>
             </includes>
             <palantirJavaFormat>
               <version>2.103.0</version>
@@ -450,6 +463,7 @@
               <includeTests>true</includeTests>
               <testSourceRoots>
                 <root>${project.build.testSourceDirectory}</root>
+                <root>${client.root}/glassfish/src</root>
                 <root>${client.root}/../../test</root>
                 <root>${client.root}/../../examples</root>
               </testSourceRoots>
@@ -468,6 +482,14 @@
           </plugin>
         </plugins>
       </build>
+    </profile>
+
+    <!-- Also builds the jar for GlassFish. It is a profile, because compiling that jar downloads a server of 60 MB. -->
+    <profile>
+      <id>glassfish</id>
+      <modules>
+        <module>glassfish</module>
+      </modules>
     </profile>
 
     <!-- Runs the tests of Spring once more: the same classes, on Spring Boot 4. -->

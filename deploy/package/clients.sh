@@ -20,11 +20,11 @@ for directory in java/src/main/resources/META-INF java/testing/src/main/resource
 done
 
 maven=(mvn -B -q -Dmaven.test.skip -Dmaven.install.skip -Dproject.build.outputTimestamp="$SOURCE_DATE_EPOCH")
-for profile in '!javax' javax; do
+for profile in glassfish javax; do
 	"${maven[@]}" -f "$work/java" deploy -P "$profile" -DaltDeploymentRepository="release::file://$work/maven"
 done
 "${maven[@]}" -f "$work/java/testing" package
-cp "$work"/java/target/{,javax/}klatch-*.jar "$out"
+cp "$work"/java/{target/{,javax/},glassfish/target/}klatch-*.jar "$out"
 npm pack --loglevel warn --pack-destination "$out" "$work/node" >/dev/null
 bin/python/bin/python -m pip -q wheel --no-index --no-deps --no-build-isolation --wheel-dir "$out" "$work/python"
 PYTHONPATH=clients/server bin/python/bin/python -B deploy/package/servers.py "$out" "$work/maven" "$@"

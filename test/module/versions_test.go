@@ -70,10 +70,11 @@ func TestNestedModulesRequireTheShippedVersions(t *testing.T) {
 func TestReleaseVersionsAgree(t *testing.T) {
 	const version = `(\d+\.\d+\.\d+)`
 	want := matches(t, "CHANGELOG.md", `^## `+version)[0]
-	const jar = `klatch-(?:tomcat|spring-boot-starter|test|server-linux-amd64)(?:[-:]|</artifactId>\s*<version>)`
+	const jar = `klatch-(?:tomcat|glassfish|spring-boot-starter|test|server-linux-amd64)(?:[-:]|</artifactId>\s*<version>)`
 	const pom = `<artifactId>klatch-[\w-]+</artifactId>\s*<version>`
 	prefixes := map[string]string{
 		"clients/java/pom.xml":              pom,
+		"clients/java/glassfish/pom.xml":    pom,
 		"clients/java/starter/pom.xml":      pom,
 		"clients/java/testing/pom.xml":      pom,
 		"clients/server/pyproject.toml":     `^version = "`,
@@ -82,6 +83,7 @@ func TestReleaseVersionsAgree(t *testing.T) {
 		"clients/python/pyproject.toml":     `^version = "`,
 		"cmd/klatch/version.go":             `^var release = "v`,
 		"deploy/helm/klatch/Chart.yaml":     `^(?:version|appVersion): `,
+		"docs/frameworks/glassfish.md":      jar,
 		"docs/frameworks/spring-boot.md":    jar,
 		"docs/frameworks/spring-session.md": jar,
 		"docs/frameworks/tomcat.md":         jar,

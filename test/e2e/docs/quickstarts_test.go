@@ -14,6 +14,7 @@ import (
 
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/pgtest"
+	"klatch/internal/testkit/testcluster"
 )
 
 func TestEveryQuickStartHasATest(t *testing.T) {
@@ -298,6 +299,9 @@ func TestQuickStartJava(t *testing.T) {
 	cache.verify("SERVER_PORT=8081 mvn -q spring-boot:run")
 }
 
+const countingJSP = `<% Integer last = (Integer) session.getAttribute("visits");
+	session.setAttribute("visits", last == null ? 1 : last + 1); %>visit ${visits}`
+
 func TestQuickStartTomcat(t *testing.T) {
 	if !isolated(t) {
 		return
@@ -309,12 +313,34 @@ func TestQuickStartTomcat(t *testing.T) {
 	p.sh("cp " + p.replace(p.find(p.text, "Copy `(.+?)`"), "/path/to/packages", p.temp+"/packages") + " lib")
 	p.sh("mkdir -p webapps/ROOT/META-INF && chmod +x bin/*.sh")
 	p.write("webapps/ROOT/META-INF/context.xml", "<Context>"+p.next("xml")+"</Context>")
-	p.write("webapps/ROOT/index.jsp", `<% Integer last = (Integer) session.getAttribute("visits");
-		session.setAttribute("visits", last == null ? 1 : last + 1); %>visit ${visits}`)
+	p.write("webapps/ROOT/index.jsp", countingJSP)
 	p.sh(`java=$(realpath "$(command -v java)") && export JAVA_HOME=${java%/bin/java}`)
 	p.serve(p.next("sh"))
 	p.visit(1)
 	p.restart()
+	p.visit(2)
+}
+
+func TestQuickStartGlassFish(t *testing.T) {
+	if !isolated(t) {
+		return
+	}
+	p := openForUser(t, "docs/frameworks/glassfish.md")
+	p.blocks = append(p.sectionOf("docs/frameworks/spring-boot.md", "Quick start")[:1], p.blocks...)
+	p.install()
+	p.sh(fmt.Sprintf("ln -s '%s'/bin/glassfish/*.jar . && mkdir -p shop/WEB-INF", p.root))
+	p.write("shop/WEB-INF/glassfish-web.xml", p.next("xml"))
+	p.write("shop/index.jsp", countingJSP)
+	p.sh("touch shop/deployed && jar -cf shop.war -C shop .")
+	p.serve(p.replace(p.next("sh"), "/path/to/packages", p.temp+"/packages"))
+	deployed := func() error { // GlassFish listens before it deploys
+		_, err := testcluster.Get(p.address, "/deployed", "")
+		return err
+	}
+	p.await(deployed)
+	p.visit(1)
+	p.restart()
+	p.await(deployed)
 	p.visit(2)
 }
 

@@ -1,9 +1,9 @@
 package klatch.manager;
 
-import jakarta.servlet.ServletContext;
 import static klatch.manager.ManagerSettings.require;
 import static klatch.manager.ManagerSettings.stripToNull;
 
+import jakarta.servlet.ServletContext;
 import java.io.IOException;
 import java.io.InputStream;
 import java.io.ObjectInputStream;
