@@ -47,6 +47,7 @@ public class KlatchHttpSessionConfiguration {
             ObjectProvider<HttpSessionIdResolver> resolver,
             ObjectProvider<CookieSerializer> serializer,
             ObjectProvider<ServletContext> container) {
+        container.ifAvailable(ContainerState::requireNone);
         return new SessionFilter(sessions, resolver.getIfAvailable(() -> {
             var cookies = new CookieHttpSessionIdResolver();
             cookies.setCookieSerializer(serializer.getIfAvailable(() -> defaultSerializer(container.getIfAvailable())));
