@@ -228,6 +228,15 @@ install_java_servers() {
 	cp $pom bin/java/installed
 }
 
+install_glassfish() {
+	local pom=test/applications/glassfish/pom.xml
+	! cmp -s $pom bin/glassfish/installed || return 0
+	rm -rf bin/glassfish
+	MAVEN_OPTS="-XX:TieredStopAtLevel=1 ${MAVEN_OPTS-}" mvn -B -q -f $pom dependency:copy-dependencies \
+		-DoutputDirectory="$PWD/bin/glassfish"
+	cp $pom bin/glassfish/installed
+}
+
 # install_spring_session installs Spring Session with each server, on Spring Boot 3 and 4. Version 4 has no Undertow.
 # The gate needs only the two stacks of the caches' applications.
 install_spring_session() {
@@ -343,6 +352,7 @@ npm_install bin/openapi @redocly/cli@2.101.1 openapi-typescript@7.13.0 openapi-f
 npm_install bin/pouchdb pouchdb-server@4 # a CouchDB-compatible server
 fetch_quick_starts
 fetch_shop_libraries
+install_glassfish
 install_opentelemetry
 install_django_libraries
 npm_install bin/keyv @keyv/redis@5.1.6 @redis/client@5.12.5 keyv@5.6.0

@@ -65,6 +65,9 @@ func (s *site) paste(settings map[string]string) {
 		s.env = append(s.env, fmt.Sprintf("SPRING_APPLICATION_JSON={%q:%q}", name, value))
 	} else if name == "lockPaths" {
 		s.env = append(s.env, "JDK_JAVA_OPTIONS=-DlockPaths="+value)
+	} else if name == "<property name" {
+		const replaced = `<property name="lockPaths" value="/locked"/>`
+		s.application = glassFishWith(webApp{name: "routes", changes: []string{replaced, s.advice}})
 	} else if _, list, isGo := strings.Cut(s.advice, "[]string{"); isGo {
 		settings["session.exclusive"] = strings.NewReplacer(`"`, "", " ", "", "}", "").Replace(list)
 	}

@@ -26,6 +26,7 @@ var caseIntegrations = append(slices.Clone(integrations),
 	integration{SpringSessionOnRedis(Jetty.Name), "non-sticky", "redis"},
 	integration{SpringSessionOnRedis(WebFlux.Name), "non-sticky", "redis"},
 	integration{Application{Tomcat.Name, Tomcat.Balancer, stockTomcatCommand}, "non-sticky", "memory"},
+	integration{glassFishWith(webApp{name: "routes", changes: withoutKlatch}), "non-sticky", "memory"},
 )
 
 // stockTomcatCommand runs Tomcat with its own session manager.

@@ -37,6 +37,7 @@ func TestSameAsStock(t *testing.T) {
 		dialect       dialect
 	}{
 		{"tomcat/sticky", "tomcat/memory", servlet},
+		{"glassfish/sticky", "glassfish/memory", servlet},
 		{"express/non-sticky", "express/redis", withSave},
 		{"express/plain", "express/redis", withSave},
 		{"django/sticky", "django/redis", withSave},

@@ -1,7 +1,8 @@
-// Package applications starts the same small web application in Go, Tomcat, Spring Boot, Express, Django, Flask and
-// FastAPI. Its tests run one suite of scenarios against each; run them with make clients. TestAvailability lets all of
-// them share a cluster and its faults; run it with make availability. TestShops runs the shops in examples on the same
-// setup; run it with make shops. TestRecovery overloads a node through them; run it with make recovery.
+// Package applications starts the same small web application in Go, Tomcat, GlassFish, Spring Boot, Express, Django,
+// Flask and FastAPI. Its tests run one suite of scenarios against each; run them with make clients and make glassfish.
+// TestAvailability lets all but GlassFish share a cluster and its faults; run it with make availability.
+// TestShops runs the shops in examples on the same setup; run it with make shops.
+// TestRecovery overloads a node through them; run it with make recovery.
 // TestUpgrade replaces the nodes and the clients of an earlier commit, and rolls back. TestUpgradeCaches replaces the
 // nodes under the clients' caches. Run both with make upgrade.
 // TestTraces runs them with OpenTelemetry; run it with make traces.

@@ -30,6 +30,8 @@ var integrations = []integration{
 	{WebFlux, "non-sticky", ""},
 	{Tomcat, "sticky", ""},
 	{Tomcat, "non-sticky", ""},
+	{GlassFish, "sticky", ""},
+	{GlassFish, "non-sticky", ""},
 	{Django, "sticky", ""},
 	{Django, "non-sticky", ""},
 	{Flask, "non-sticky", ""},
@@ -66,7 +68,7 @@ func (in integration) onlyDict() bool {
 }
 
 func (in integration) sharesObjects() bool {
-	return in.application.Name == Tomcat.Name || in.application.Name == Spring.Name
+	return slices.Contains([]string{Tomcat.Name, GlassFish.Name, Spring.Name}, in.application.Name)
 }
 
 // start starts a site with two servers, whose actions take no turns.

@@ -74,7 +74,7 @@ func TestScenarios(t *testing.T) {
 		s.start(t, s.startStore(t))
 		return s
 	}
-	all := []Application{Spring, Jetty, WebFlux, Tomcat, Django, Flask, Gevent, FastAPI, Express, Go}
+	all := []Application{Spring, Jetty, WebFlux, Tomcat, GlassFish, Django, Flask, Gevent, FastAPI, Express, Go}
 	for _, application := range all {
 		for _, mode := range []string{"sticky", "non-sticky"} {
 			if mode == "sticky" && application.onSpringSession() {

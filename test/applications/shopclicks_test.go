@@ -21,11 +21,7 @@ import (
 
 // testShopClicks logs in and out in Chromium, while a relay decides how the requests overlap. No page may be an error.
 func testShopClicks(t *testing.T, s *site) {
-	options := chromedp.WithAllocatorOptions(chromedp.ExecPath(testkit.Program(t, "chromium")), chromedp.NoSandbox,
-		chromedp.StartTimeout(2*time.Minute))
-	chromium, stop := chromedp.NewContext(t.Context(), options)
-	t.Cleanup(stop)
-	check(t, chromedp.Do(chromium))
+	chromium := startChromium(t)
 
 	for _, together := range []bool{false, true} {
 		t.Run(fmt.Sprint("DoubleClicks/together=", together), func(t *testing.T) {
@@ -73,6 +69,15 @@ func testShopClicks(t *testing.T, s *site) {
 		v.run(`location.reload()`)
 		v.wantShop(v.user)
 	})
+}
+
+func startChromium(t *testing.T) context.Context {
+	options := chromedp.WithAllocatorOptions(chromedp.ExecPath(testkit.Program(t, "chromium")), chromedp.NoSandbox,
+		chromedp.StartTimeout(2*time.Minute))
+	chromium, stop := chromedp.NewContext(t.Context(), options)
+	t.Cleanup(stop)
+	check(t, chromedp.Do(chromium))
+	return chromium
 }
 
 // shopVisit is a browser with a cart, which reaches the shop's servers in turn through a relay.

@@ -36,7 +36,7 @@ jar:
 .PHONY: test-clients
 test-clients: build ## lint and type-check the Java, Node.js and Python clients, and run their unit tests
 	$(call need,mvn node redis-server clients/node/node_modules bin/python/installed)
-	$(MVN) verify $(ARGS)
+	$(MVN) verify -Pglassfish $(ARGS)
 	$(MVN)/testing verify
 	cd clients/node && npm run --silent lint && npm test
 	$(PYTHON) ruff format --check --config pyproject.toml . ../../test/applications ../../examples/django $(PACKAGING)
@@ -83,7 +83,28 @@ frameworks: build jar bin/applications/java ## run applications on Mojarra, Vaad
 .PHONY: clients
 clients: jar bin/cbserver bin/applications/go bin/applications/java bin/applications/reactive ## run one suite of scenarios on an application of each framework (RUN=django/sticky: only those)
 	$(call need,apache2 caddy haproxy node redis-server clients/node/node_modules bin/oauth/node_modules bin/python/installed)
-	$(E2E) -timeout 60m -run 'Test(Scenarios|Cases|Overlaps|SameAsStock|PartialOutage|Refresh|Crawlers|SpringSession|LockWaiters)/$(value RUN)' ./applications $(ARGS)
+	$(E2E) -timeout 60m -run 'Test(Scenarios|Cases|Overlaps|SameAsStock|PartialOutage|Refresh|Crawlers|SpringSession|LockWaiters)/$(value RUN)' -skip /^glassfish$$ ./applications $(ARGS)
+
+.PHONY: glassfish-jar
+glassfish-jar:
+	$(call need,mvn)
+	rm -f clients/java/target/{,javax/}klatch-tomcat-*.jar clients/java/glassfish/target/klatch-glassfish-*.jar
+	$(MVN) package -Dmaven.test.skip -Pglassfish
+
+# Each folder becomes an unpacked WAR, or a part of one. All get the servlet of the Tomcat application.
+bin/applications/glassfish: glassfish-jar
+	$(call need,javac bin/glassfish/installed bin/spring-session/jetty3)
+	rm -rf $@ && mkdir -p $@ && for name in routes shop extras spring; do \
+		source=test/applications/glassfish/$$name; \
+		test ! -d $$source/webapp || cp -R $$source/webapp $@/$$name; \
+		javac -proc:none -cp 'bin/glassfish/*:clients/java/glassfish/target/classes:clients/java/target/classes:bin/spring-session/jetty3/*' \
+			-d $@/$$name/WEB-INF/classes test/applications/tomcat/*.java $$(find $$source -name '*.java') || exit 1; \
+	done
+
+.PHONY: glassfish
+glassfish: build bin/cbserver bin/applications/glassfish ## run those scenarios on GlassFish, a Faces application in Chromium, and klatch bench sessions (RUN=GlassFishShop: only that)
+	$(call need,apache2 chromium)
+	$(E2E) -timeout 60m -run '$(if $(RUN),^Test$(value RUN),^Test(Scenarios|Cases|Overlaps|SameAsStock|Crawlers)/^glassfish$$|^TestGlassFish)' -v ./applications $(ARGS)
 
 .PHONY: shops
 shops: build jar ## test the example shops for Tomcat, Express and Django (RUN=express: only that)

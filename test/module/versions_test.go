@@ -70,7 +70,8 @@ func TestNestedModulesRequireTheShippedVersions(t *testing.T) {
 func TestReleaseVersionsAgree(t *testing.T) {
 	const version = `(\d+\.\d+\.\d+)`
 	want := matches(t, "CHANGELOG.md", `^## `+version)[0]
-	const jar = `klatch-(?:tomcat|glassfish|spring-boot-starter|test|server-linux-amd64)(?:[-:]|</artifactId>\s*<version>)`
+	const jar = `klatch-(?:tomcat|glassfish|spring-boot-starter|test|server-linux-amd64)` +
+		`(?:[-:]|</artifactId>\s*<version>)`
 	const pom = `<artifactId>klatch-[\w-]+</artifactId>\s*<version>`
 	prefixes := map[string]string{
 		"clients/java/pom.xml":              pom,

@@ -24,7 +24,8 @@ record Exchange(HttpServletRequest request, HttpServletResponse response) {
   private static final Pattern NUMBERED = Pattern.compile("a\\d+");
 
   void serve() throws IOException, ServletException {
-    long came = now();
+    String atBalancer = request.getHeader("Came"); // as in "t=1700000000000000"
+    long came = atBalancer == null ? now() : Long.parseLong(atBalancer.substring("t=".length()));
     boolean create = request.getMethod().equals("POST");
     HttpSession session = request.getSession(create);
     if (!create && (session == null || session.getAttribute("created") == null)) {

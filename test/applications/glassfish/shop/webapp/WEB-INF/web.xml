@@ -1,0 +1,26 @@
+<web-app xmlns="https://jakarta.ee/xml/ns/jakartaee" version="6.1">
+  <security-constraint>
+    <web-resource-collection>
+      <web-resource-name>members</web-resource-name>
+      <url-pattern>/members/*</url-pattern>
+    </web-resource-collection>
+    <auth-constraint>
+      <role-name>user</role-name>
+    </auth-constraint>
+  </security-constraint>
+  <login-config>
+    <auth-method>FORM</auth-method>
+    <realm-name>file</realm-name>
+    <form-login-config>
+      <form-login-page>/login.html</form-login-page>
+      <form-error-page>/login.html</form-error-page>
+    </form-login-config>
+  </login-config>
+  <security-role>
+    <role-name>user</role-name>
+  </security-role>
+  <error-page>
+    <error-code>500</error-code>
+    <location>/WEB-INF/failed.html</location>
+  </error-page>
+</web-app>
