@@ -1,6 +1,7 @@
-"""What each package of klatch may import."""
+"""What each package of klatch may import, and that no modules import each other."""
 
 import ast
+import graphlib
 import sys
 import unittest
 from importlib.util import resolve_name
@@ -35,6 +36,10 @@ def imports_of(path):
             yield from (f"{module}.{alias.name}" for alias in node.names)
 
 
+def module_of(path: Path) -> str:
+    return ".".join(path.relative_to(ROOT.parent).with_suffix("").parts).removesuffix(".__init__")
+
+
 class LayersTest(unittest.TestCase):
     def test_every_module_is_in_a_layer(self):
         found = {path.relative_to(ROOT).parts[0] for path in ROOT.rglob("*.py")}
@@ -47,3 +52,16 @@ class LayersTest(unittest.TestCase):
             with self.subTest(package):
                 self.assertTrue(imports)
                 self.assertEqual([(file, name) for file, name in imports if not f"{name}.".startswith(prefixes)], [])
+
+    def test_no_modules_import_each_other(self) -> None:
+        paths = {module_of(path): path for path in ROOT.rglob("*.py")}
+        # An imported name is a module, or else something in one.
+        graph = {
+            module: {name if name in paths else name.rpartition(".")[0] for name in imports_of(path)}
+            for module, path in paths.items()
+        }
+        self.assertIn("klatch.django.store", graph["klatch.django.middleware"])
+        try:
+            graphlib.TopologicalSorter(graph).prepare()
+        except graphlib.CycleError as error:
+            self.fail("these modules import each other: " + ", ".join(error.args[1]))

@@ -6,17 +6,26 @@ import logging
 import threading
 import time
 from collections import OrderedDict
-from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, NamedTuple
+from collections.abc import Callable, Iterable, Mapping
+from typing import NamedTuple, Protocol
 
+from .cluster import Cluster
+from .connection import Response
 from .errors import KlatchError, SessionGone
-
-if TYPE_CHECKING:
-    from .client import Client
 
 CHECK_INTERVAL = 5.0
 BATCH_SIZE = 1000  # the most sessions that one call may name
 MAX_READS = 500  # in each check
+
+
+class _Client(Protocol):
+    """What a Watcher needs of the Client that owns it."""
+
+    cluster: Cluster
+
+    def call(
+        self, route: str, key: str, headers: Mapping[str, str | None], body: object = None, *, write: bool = True
+    ) -> Response: ...
 
 
 class Login(NamedTuple):
@@ -42,13 +51,13 @@ class Watcher:
     Each check asks which sessions have ended, a thousand at a time. An ID that a rotation has replaced counts as ended
     after its grace period. By then the browser has the new cookie, and can reconnect with it.
 
-    A logout that only removes the user does not end the session, so it takes a read of each session to see. Those reads
-    take turns if there are more than MAX_READS, which bounds the work of a check.
+    A logout that only removes the user does not end the session, so it takes a read of each session to see. A check
+    makes at most MAX_READS of those reads, and leaves the rest to the next.
 
     Only a node's response closes a socket, so an outage closes none.
     """
 
-    def __init__(self, client: Client) -> None:
+    def __init__(self, client: _Client) -> None:
         self._client = client
         self._watches: OrderedDict[Watch, None] = OrderedDict()  # the one whose read is the oldest first
         self._mutex = threading.Lock()

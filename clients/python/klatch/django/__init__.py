@@ -5,7 +5,7 @@ CACHES.
 """
 
 from ..client import KlatchError
-from . import checks  # noqa: F401 (registers the system checks)
+from . import checks, signals  # noqa: F401 (they register the system checks and the receivers)
 from .cache import KlatchCache
 from .channels import WebSocketMiddleware
 from .conf import health
