@@ -106,7 +106,7 @@ test("a value without a list of tags has none", async (t) => {
   assert.deepEqual([await cache.get(1, () => null), await cache.get(1, never)], [null, null]);
 });
 
-test("a client that knows only JSON neither gets a stand-in, nor shares an emptied Set", async (t) => {
+test("plain data is shared as JSON, and a value that does not decode is a miss", async (t) => {
   assert.throws(() => JSON.parse(encode({ blocked: new Set([7]) })), SyntaxError);
   assert.deepEqual(JSON.parse(encode({ id: 7 })), { id: 7 });
 
@@ -119,7 +119,7 @@ test("a client that knows only JSON neither gets a stand-in, nor shares an empti
   }
   const { source, epoch } = await call("check");
   const fill = (key, json) => ({ key: new Scopes(t.name, "test").ofKey(key), value: btoa(json), ttlMs: 60_000 });
-  const items = [fill("text", '"shared"'), fill("user", '{"blocked":{}}')];
+  const items = [fill("text", '"shared"'), fill("user", '{"blocked":')];
   await call("fill", { cache: "test", source, epoch, since: epoch, items });
 
   const { cache } = await startProcess(t, node);

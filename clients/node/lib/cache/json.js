@@ -2,9 +2,8 @@
 
 // How a value becomes text. That is JSON, as far as JSON keeps the value's contents.
 //
-// A value with a Map, a Set, a Buffer, a typed array, NaN or Infinity begins with EXTENDED, which is no JSON. So a
-// client that does not know this format, such as 0.3.0, loads the value itself. Such a client turns a Set into {}, so
-// the other objects and arrays end with CHECKED, and those without it are misses.
+// A value with a Map, a Set, a Buffer, a typed array, NaN or Infinity begins with EXTENDED, which is no JSON. Other
+// objects and arrays end with CHECKED, because clients of 0.4.0 take those without it for misses.
 
 const { Stream } = require("node:stream");
 const { types } = require("node:util");
@@ -57,14 +56,14 @@ function decode(text) {
 }
 
 /**
- * Reports whether a text from another process decodes to the value that was cached.
+ * Reports whether a text from another process decodes.
  *
  * @param {string} text
  */
 function isIntact(text) {
   try {
     decode(text);
-    return !isContainer(text) || text.endsWith(CHECKED);
+    return true;
   } catch {
     return false;
   }

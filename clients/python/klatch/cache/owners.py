@@ -220,9 +220,7 @@ class Owners:
             response = self._send("put", header | fields | {"items": list(items.values())}, carried, optional=quiet)
             replies = response.get("items", ())
             if len(replies) != len(items) or not all("status" in reply for reply in replies):
-                raise KlatchError(
-                    "unexpected-response", "the node cannot write to caches; upgrade the nodes first", 500
-                )
+                raise KlatchError("unexpected-response", "the response to a put is malformed", 500)
             epoch = response.get("epoch", 0)
             check = self._checks.receive(carried)
             is_behind = not check or check.epoch < epoch
