@@ -368,7 +368,7 @@ class TaskTests(SimpleTestCase):
         self.assertRaisesMessage(SynchronousOnlyOperation, "async with", self.session.lock().__enter__)
 
     def test_wait_for_a_turn_is_bounded(self):
-        with mock.patch("klatch.session.turns.TURN_TIMEOUT", 0), ThreadPoolExecutor(1) as pool:
+        with mock.patch("klatch.session.mutex.MAX_WAIT", 0), ThreadPoolExecutor(1) as pool:
             pool.submit(int).result()  # a thread that starts in the block may inherit its context
             with self.session.lock():
                 self.assertRaisesMessage(KlatchError, "locked block", pool.submit(self.session.lock().__enter__).result)

@@ -15,7 +15,7 @@ const RIDE_MS = 200; // how long a check waits for the get that carries it, befo
 const MAX_CALLS = 8; // of gets, and again of fills
 const MAX_LARGE = 2; // the gets of one large value each
 const MAX_WAITING = 16; // the gets that wait for another process's load; they do not count towards MAX_CALLS
-const QUEUE_MS = 3_000; // a fill that has waited this long for its turn is skipped
+const QUEUE_MS = 3_000; // a fill that has waited this long in the queue is skipped
 
 const FAILED = { status: "load", private: true, failed: true };
 const UNCHECKED = { again: true }; // the node could not make the check that the get has carried

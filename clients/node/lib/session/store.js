@@ -11,6 +11,7 @@ const { encodeApplication, forApplication } = require("./application.js");
 const { Arrivals, arrivals } = require("./arrivals.js");
 const { toAttributes } = require("./attributes.js");
 const { Block } = require("./block.js");
+const { BlockQueue } = require("./block-queue.js");
 const { guard } = require("./callbacks.js");
 const { Cookies, isInCookiePath } = require("./cookies.js");
 const { Exchange } = require("./exchange.js");
@@ -27,7 +28,6 @@ const { unlessEnded } = require("./response.js");
 const { Sockets, asksForWebSocket } = require("./sockets.js");
 const { ResponseState } = require("./states.js");
 const { StoredSession } = require("./stored-session.js");
-const { Turns } = require("./turns.js");
 const { userName } = require("./users.js");
 const { Visit } = require("./visit.js");
 
@@ -46,15 +46,15 @@ class WebRequest {
   // Returns a function that passes an exception from one of the application's callbacks to Express's error handlers. It
   // is set once the store has wrapped the response's methods; see holdResponse.
   newReporter;
-  turns; // makes the request's locked blocks run one at a time; set at its first call of withLock
+  blocks; // makes the request's locked blocks run one at a time; set at its first call of withLock
   plain; // the PlainResponse, under plain `session({ store })`
   genid; // the option of store.middleware, for the new ID at a login
 
-  constructor(req, res, visit, turns) {
+  constructor(req, res, visit, blocks) {
     this.req = req;
     this.res = res;
     this.visit = visit;
-    this.turns = turns;
+    this.blocks = blocks;
   }
 }
 
@@ -369,8 +369,8 @@ class KlatchStore extends expressSession.Store {
         await nested.close();
       }
     };
-    request.turns ??= new Turns();
-    return this.#turnsOf(request).take((nested) => block.run(() => call(nested)));
+    request.blocks ??= new BlockQueue();
+    return this.#queueOf(request).take((nested) => block.run(() => call(nested)));
   }
 
   async sessionsOf(user, req) {
@@ -439,13 +439,13 @@ class KlatchStore extends expressSession.Store {
     const { req, res, visit = this.#directVisit(id) } = request;
     const arrival = req ? undefined : this.#arrivals.take(id);
     const peek = () => (arrival ? this.#loadInTurn(arrival, id) : visit.peek(id, unlessEnded(res)));
-    // `request.turns`, the queue of the request's locked blocks, is set by the request's first call of withLock.
+    // `request.blocks`, the queue of the request's locked blocks, is set by the request's first call of withLock.
     // Without that queue, no block can be running, so read at once.
-    let stored = request.turns ? undefined : await peek();
+    let stored = request.blocks ? undefined : await peek();
     // A socket's next message may reload the session while an earlier message is in a locked block. That reload would
     // discard the block's changes, so it waits until the block has ended. If the request's first block began during the
     // read above, the session is read again here.
-    if (request.turns) stored = await this.#turnsOf(request).take(peek);
+    if (request.blocks) stored = await this.#queueOf(request).take(peek);
     // `visit.deferred` is set if the route's `req.session.save` has lost a race, but was told that it succeeded. The
     // store repeats that save before the response, from the values in `req.session`. A reload would replace those
     // values, so the repeated save would write nothing and succeed, and the visitor would never learn that his changes
@@ -653,12 +653,12 @@ class KlatchStore extends expressSession.Store {
   }
 
   /**
-   * Returns the queue in which a locked block or a reload waits for its turn. Code that runs inside a locked block uses
+   * Returns the queue in which a locked block or a reload waits. Code that runs inside a locked block uses
    * that block's own queue, so that it does not wait for the block itself. All other code uses the request's queue.
    */
-  #turnsOf(request) {
+  #queueOf(request) {
     const current = this.#context.getStore();
-    return current?.req === request.req ? current.turns : request.turns;
+    return current?.req === request.req ? current.blocks : request.blocks;
   }
 
   /**

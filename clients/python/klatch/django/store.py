@@ -25,9 +25,9 @@ from ..client import KlatchError
 from ..session.base import BaseSession, LockedBlock, valid_idle
 from ..session.block import Block, uninterrupted
 from ..session.locks import REQUEST, Locks
+from ..session.mutex import NestedMutex
 from ..session.observed import Accesses, ObservedDict, unobserved
 from ..session.snapshot import Fields
-from ..session.turns import Turns
 from .channels import require_middleware
 from .codec import Codec
 from .conf import current_site, get_options, user_of
@@ -87,7 +87,7 @@ class SessionStore(BaseSession, SessionBase):
         self.streaming = False
         # True while the middleware has yet to end the request, so that cycle_key() can leave its work to the last save.
         self.defers_rotation = False
-        self._loads = Turns()
+        self._loads = NestedMutex()
         self._site_checked = False
         self._corrupt_state: Fields | None = None
         if current_request.get() is None:

@@ -16,7 +16,7 @@ async def watched_stream(content: AsyncIterator[bytes], locks: Locks) -> AsyncIt
     """
 
     def clean_up(sender: asyncio.Task[object]) -> None:
-        if locks.turns.owners:
+        if locks.blocks.owners:
             task = asyncio.create_task(end_abandoned_blocks(locks))
             _cleanups.add(task)
             task.add_done_callback(_cleanups.discard)

@@ -55,7 +55,7 @@ class Block(abc.ABC):
         await uninterrupted(asyncio.wrap_future(result))
 
     def __enter__(self) -> None:
-        self.locks.turns.take(self, enclosing_blocks())
+        self.locks.blocks.take(self, enclosing_blocks())
         try:
             self.begin()
             _entered.set((*enclosing_blocks(), self))
@@ -65,7 +65,7 @@ class Block(abc.ABC):
             raise
 
     async def __aenter__(self) -> None:
-        await self.locks.turns.atake(self, enclosing_blocks())
+        await self.locks.blocks.atake(self, enclosing_blocks())
         self._task = asyncio.current_task()
         try:
             await self.abegin()
@@ -84,7 +84,7 @@ class Block(abc.ABC):
             await self.run(self._finish)
 
     def _finish(self) -> None:
-        if self not in self.locks.turns:  # end_abandoned_blocks has ended it
+        if self not in self.locks.blocks:  # end_abandoned_blocks has ended it
             return
         try:
             self.save()
@@ -108,7 +108,7 @@ class Block(abc.ABC):
                 raise
             logger.warning("klatch: cannot save the session after an exception in a locked block: %s", error)
         finally:
-            self.locks.turns.end(self)
+            self.locks.blocks.end(self)
             # Remove this block from _entered. ContextVar.reset cannot do that: it fails in another task than the one
             # that entered the block, as when the block is in a generator that another task closes.
             _entered.set(enclosing_blocks())
@@ -119,7 +119,7 @@ def enclosing_blocks() -> tuple[Block, ...]:
 
     A task that was started inside a block may outlive that block, so blocks that have ended are left out.
     """
-    return tuple(block for block in _entered.get() if block in block.locks.turns)
+    return tuple(block for block in _entered.get() if block in block.locks.blocks)
 
 
 async def end_abandoned_blocks(locks: Locks) -> None:
@@ -128,7 +128,7 @@ async def end_abandoned_blocks(locks: Locks) -> None:
     If the browser disconnects, nothing closes the generator of a streamed body. A block around its `yield` would keep
     the lock until the garbage collector runs. Blocks in tasks that outlive the request go on.
     """
-    for block in reversed(locks.turns.owners):
+    for block in reversed(locks.blocks.owners):
         if isinstance(block, Block) and block.is_abandoned:
             await block.__aexit__(GeneratorExit, GeneratorExit(), None)
 

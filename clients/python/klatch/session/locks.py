@@ -9,7 +9,7 @@ from typing import Any
 
 from ..client import Client, KlatchError
 from .action import Action
-from .turns import Turns
+from .mutex import NestedMutex
 
 LOCK_TTL = "5s"
 MAX_LOCK_TIME = 300.0
@@ -101,7 +101,7 @@ class Locks:
 
     def __init__(self, action: Action | None = None) -> None:
         self.action = action
-        self.turns = Turns()  # lets the request's locked blocks run one at a time
+        self.blocks = NestedMutex()  # lets the request's locked blocks run one at a time
         self._held: dict[str, Lock] = {}  # by secret
         self._mutex = threading.Lock()
 

@@ -12,7 +12,7 @@ const TIMED_OUT =
  * it belongs to the whole request. Each block has a queue of its own for the blocks nested in it. Nested blocks
  * therefore wait for each other, but not for the outer block.
  */
-class Turns {
+class BlockQueue {
   #parent;
   #last = null; // settles when the queue is empty
   #closed = false;
@@ -34,7 +34,7 @@ class Turns {
     this.#last = last;
     try {
       if (previous) await waitFor(previous);
-      return await task(new Turns(this));
+      return await task(new BlockQueue(this));
     } finally {
       finish();
     }
@@ -47,14 +47,14 @@ class Turns {
   }
 }
 
-function waitFor(turn) {
+function waitFor(earlier) {
   return new Promise((resolve, reject) => {
     const timer = setTimeout(() => reject(new KlatchError(503, "session-locked", TIMED_OUT)), LOCK_WAIT_MS);
-    turn.then(() => {
+    earlier.then(() => {
       clearTimeout(timer);
       resolve();
     });
   });
 }
 
-module.exports = { Turns };
+module.exports = { BlockQueue };

@@ -10,23 +10,23 @@ from ..client.errors import KlatchError
 
 # Seconds for which a locked block waits for another block of the same request. It is longer than that other block can
 # wait for the session's lock.
-TURN_TIMEOUT = 30.0
+MAX_WAIT = 30.0
 
 
-class Turns:
+class NestedMutex:
     """A mutex for both threads and tasks, with which a request's locked blocks run one at a time.
 
-    Whatever holds the mutex is called its owner, and is said to have a turn. An owner is usually a locked block. A
-    block that is nested in the current owner does not wait. threading.RLock would not do, because a nested block may
-    run in another thread, while concurrent tasks run in the same thread.
+    Whatever holds the mutex is called its owner, which is usually a locked block. A block that is nested in the current
+    owner does not wait. threading.RLock would not do, because a nested block may run in another thread, while
+    concurrent tasks run in the same thread.
     """
 
     def __init__(self) -> None:
-        self._owners: dict[object, futures.Future[None]] = {}  # each future is done when its owner's turn ends
+        self._owners: dict[object, futures.Future[None]] = {}  # each future is done when its owner leaves
         self._mutex = threading.Lock()
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return Turns, ()  # keeps sessions picklable
+        return NestedMutex, ()  # keeps sessions picklable
 
     def __contains__(self, owner: object) -> bool:
         return owner in self._owners
@@ -39,17 +39,17 @@ class Turns:
     def take(self, owner: object, enclosing: Collection[object] = ()) -> None:
         """Take the mutex for owner. Wait while any other owner holds it, except the blocks in enclosing.
 
-        Raise KlatchError if one of those waits exceeds TURN_TIMEOUT.
+        Raise KlatchError if one of those waits exceeds MAX_WAIT.
         """
         while end := self._try(owner, enclosing):
-            done, _ = futures.wait([end], TURN_TIMEOUT)
+            done, _ = futures.wait([end], MAX_WAIT)
             if not done:
                 raise _timed_out()
 
     async def atake(self, owner: object, enclosing: Collection[object] = ()) -> None:
         """Like take, but wait on the event loop, without blocking a thread."""
         while end := self._try(owner, enclosing):
-            done, _ = await asyncio.wait([asyncio.wrap_future(end)], timeout=TURN_TIMEOUT)
+            done, _ = await asyncio.wait([asyncio.wrap_future(end)], timeout=MAX_WAIT)
             if not done:
                 raise _timed_out()
 
@@ -61,10 +61,10 @@ class Turns:
             end.set_result(None)
 
     def _try(self, owner: object, enclosing: Collection[object]) -> futures.Future[None] | None:
-        """Try to give owner a turn, without waiting. Return None if that succeeds.
+        """Try to take the mutex for owner, without waiting. Return None if that succeeds.
 
-        enclosing has the locked blocks that owner is nested in. Their turns do not keep owner from getting one. If any
-        other owner has a turn, this attempt fails, and returns a future that is done when that turn ends.
+        enclosing has the locked blocks that owner is nested in. They do not keep owner out. If there is any other
+        owner, this attempt fails, and returns a future that is done when that one releases the mutex.
         """
         with self._mutex:
             for other, end in self._owners.items():
