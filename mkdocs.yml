@@ -106,6 +106,7 @@ nav:
   - Reference:
       - reference/guarantees.md
       - reference/conflicts.md
+      - reference/logins.md
       - reference/settings.md
       - reference/http-api.md
       - reference/writing-a-client.md

@@ -1,6 +1,5 @@
 // Package modeltest checks the session middleware and the HTTP API against an executable model of the rules for login,
-// logout and expiry in docs/topics/logins.md#requests-that-overlap-a-login-or-logout, and for conflicts in
-// docs/topics/concurrent-requests.md.
+// logout and expiry in docs/reference/logins.md, and for conflicts in docs/topics/concurrent-requests.md.
 //
 // A seed yields a scenario: the interleaved steps of requests from two browsers and an attacker who copies their
 // cookies. Each step is applied to two nodes in virtual time and to the model, and the results must agree. A failing
