@@ -80,6 +80,7 @@ type race struct {
 	stored    []state // under the request's secret, and under its successors
 	overtaken bool    // another request has saved since this one did
 	strict    bool
+	setsFlash bool // even if made leaves that to a login, so that clearing does not delete it
 }
 
 func anyName(holds func(name string) bool) bool { return slices.ContainsFunc(names, holds) }
@@ -176,7 +177,7 @@ func (x race) merged() change {
 	unseen := change{values: map[string]int{}}
 	for _, s := range x.stored {
 		for name := range s.values {
-			if x.made.clear {
+			if x.made.clear && (name != flash || !x.setsFlash) {
 				unseen.values[name] = 0
 			}
 		}
@@ -213,11 +214,12 @@ func (m *model) validate(r *request, c change, k kind) (change, outcome) {
 	if r.unchecked {
 		return c, applied
 	}
+	setsFlash := c.values[flash] != 0
 	if r.secret.ended && r.secret.overwrites(change{values: map[string]int{flash: 0}}) {
 		c.values = maps.Clone(c.values)
 		delete(c.values, flash) // the save counts as having come before the login, and the last write wins
 	}
-	x := race{request: r, made: c, overtaken: r.overtakenIn(r.secret.head()), strict: m.strict}
+	x := race{request: r, made: c, overtaken: r.overtakenIn(r.secret.head()), strict: m.strict, setsFlash: setsFlash}
 	for s := r.secret; s != nil; s = s.next {
 		x.stored = append(x.stored, s.state)
 	}
