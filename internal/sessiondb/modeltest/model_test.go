@@ -89,7 +89,7 @@ func (m *model) load(r *request) {
 			r.secret.used = r.began
 		}
 	}
-	r.late = !r.early && !r.secret.live()
+	r.late = (!r.early || (r.unbound && r.secret.head() == nil)) && !r.secret.live()
 	if r.late && r.reachesSession() && r.secret.repeat != 0 { // it gets a snapshot, although an empty one
 		r.view = state{values: map[string]int{}}
 	}
