@@ -528,7 +528,7 @@ class RealNodeTests(SimpleTestCase):
         with mock.patch.object(Pool, "send", lose_once):
             browser = Browser(a=1)
             browser.visit(put(b=2), path="/locked")
-            browser.visit(login(1), path="/locked")
+            browser.visit(login(1), lambda request: request.session.session_key, path="/locked")  # rotates, then saves
         # A repeated rotation returns no version for the snapshot, so the save after it takes two calls.
         self.assertEqual((len(lost), browser.read()), (5, {"a": 1, "b": 2}))
 
