@@ -81,42 +81,53 @@ type RememberMe struct {
 }
 
 // Session is a session record. Decoded records are shared between requests, so modify only a [Session.Clone].
+//
+// The fields with pointers come first. The garbage collector scans a record only up to its last pointer, and a node's
+// heap grows by what is scanned.
 type Session struct {
-	Version Version // of the last write, including touches
-	Writer  uint64  // incarnation of the last writer
-	Changed Version // of the last content change; the version that clients see
-	Writes  []Write // latest write of up to MaxWrites nodes, newest last
+	Attributes Attributes
+	User       string // the logged-in user, if any
+	// Application names the application whose session this is. It is empty if the session's creator has named none.
+	Application Name
 
 	Created    time.Time // millisecond precision, like all times here
 	LastAccess time.Time
-	Idle       time.Duration // idle timeout; 0 means none
-	Absolute   time.Duration // absolute timeout, counted from LoggedIn; 0 means none
-	LoginAge   time.Duration // the time from Created to the last login
+
+	Writes []Write  // latest write of up to MaxWrites nodes, newest last
+	Saves  []uint64 // hashes of the latest saves that had an idempotency key
+
+	Route    string // the node that last served the session; exposed to load balancers in the cookie
+	Listener string // the queue that receives the session when it ends, if any
+
+	Lease    *Lease      // nil if the session is not locked
+	Notice   *Notice     // nil unless the session has ended and awaits its listener
+	Grace    *Grace      // nil if the previous ID has no access to this session
+	End      *End        // nil while the ID is current
+	Remember *RememberMe // nil for most sessions
+	Twin     *Twin       // nil for most sessions
+	newer    *NewerElements
+
+	Version Version // of the last write, including touches
+	Writer  uint64  // incarnation of the last writer
+	Changed Version // of the last content change; the version that clients see
+
+	Idle     time.Duration // idle timeout; 0 means none
+	Absolute time.Duration // absolute timeout, counted from LoggedIn; 0 means none
+	LoginAge time.Duration // the time from Created to the last login
 	// FirstIdle, if nonzero, replaces Idle until the session's second use.
 	FirstIdle time.Duration
 
-	User      string // the logged-in user, if any
 	UserEpoch uint64 // the user's epoch at login; see [User]
 	// ListedUntil is how long the record of the user is known to last: its [User.Until], or [MaxVersion] for ever.
 	// In a tombstone, it is how long the ID stands for its successor, or 0 if it does not.
 	ListedUntil Version
-
-	Route string // the node that last served the session; exposed to load balancers in the cookie
-	Lease *Lease // nil if the session is not locked
-
-	Attributes Attributes
-	Listener   string // the queue that receives the session when it ends, if any
-	// RemindedUntil is the [Reminder.Until] of the session's current reminder in that queue, or 0 if there is none.
+	// RemindedUntil is the [Reminder.Until] of the session's current reminder in its listener's queue, or 0 for none.
 	RemindedUntil Version
-	Notice        *Notice // nil unless the session has ended and awaits its listener
 
-	Nonce   uint64   // random; proves that a request read the session before it ended
-	Unbound Version  // when the user last changed without a new ID, or 0
-	Parent  uint64   // a hash of the ID that this one replaced, or 0
-	Request uint64   // a hash of the request that supplied the secret, or 0
-	Saves   []uint64 // hashes of the latest saves that had an idempotency key
-	Grace   *Grace   // nil if the previous ID has no access to this session
-	End     *End     // nil while the ID is current
+	Nonce   uint64  // random; proves that a request read the session before it ended
+	Unbound Version // when the user last changed without a new ID, or 0
+	Parent  uint64  // a hash of the ID that this one replaced, or 0
+	Request uint64  // a hash of the request that supplied the secret, or 0
 
 	TenantEpoch Version // in which the session began; see [TenantEpoch]
 
@@ -126,20 +137,10 @@ type Session struct {
 	// LockedChange is the version of the last save under a lock that has changed an attribute, or 0. An older snapshot
 	// may not overwrite the session.
 	LockedChange Version
-
-	// Application names the application whose session this is. It is empty if the session's creator has named none.
-	Application Name
-	Remember    *RememberMe // nil for most sessions
-
-	// ActionChange is the version of the last real change by a request that asks for turns, or 0. Nodes of 0.3.0
-	// preserve this field, but neither set nor respect it.
+	// ActionChange is the version of the last real change by a request that asks for turns, or 0.
 	ActionChange Version
 	// PagesAfter, unless it is 0, is a version after which only pages have changed the session.
 	PagesAfter Version
-
-	Twin *Twin // nil for most sessions
-
-	newer *NewerElements
 }
 
 // Clone returns a shallow copy, on which the caller may set fields and call Stamp.

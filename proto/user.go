@@ -17,22 +17,22 @@ const (
 
 // User is the record that indexes a user's sessions.
 type User struct {
-	Version Version
-	// Epoch is the [Version] at which the record was created or sessions were last revoked. A session that logged in
-	// under another epoch is invalid, unless Revocations spares it.
-	Epoch uint64
 	// Sessions lists the user's sessions, oldest first. Some may have expired or been destroyed.
 	Sessions []UserSession
-	// Until is a time by which all listed sessions that have a timeout end, unless a write moves it.
-	Until Version
-	// RevokedBy identifies the request that began Epoch and is exempt from that revocation, or is 0.
-	RevokedBy uint64
 	// Revocations is set if the latest revocation has spared the sessions of other applications. It has the latest
 	// revocation of all applications, and then that of each application since, oldest first. It applies only while
 	// its last element has Epoch, so a node that does not know this field revokes all sessions.
 	Revocations []Revocation
+	newer       *NewerElements // the last pointer; see [Session]
 
-	newer *NewerElements
+	Version Version
+	// Epoch is the [Version] at which the record was created or sessions were last revoked. A session that logged in
+	// under another epoch is invalid, unless Revocations spares it.
+	Epoch uint64
+	// Until is a time by which all listed sessions that have a timeout end, unless a write moves it.
+	Until Version
+	// RevokedBy identifies the request that began Epoch and is exempt from that revocation, or is 0.
+	RevokedBy uint64
 }
 
 // Revocation ends the sessions that have logged in under an earlier epoch.

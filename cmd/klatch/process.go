@@ -25,11 +25,10 @@ func bypassProxyForPeers(cfg *config.Config) error {
 	return os.Setenv("NO_PROXY", cmp.Or(os.Getenv("NO_PROXY"), os.Getenv("no_proxy"))+",0.0.0.0/0,::/0")
 }
 
-// limitMemory sets the runtime's soft memory limit from the memory setting, unless the operator has set GOMEMLIMIT. The
-// runtime counts the ballast, which is not resident.
+// limitMemory sets the runtime's soft memory limit from the memory setting, unless the operator has set GOMEMLIMIT.
 func limitMemory(cfg *config.Config) {
 	if os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(int64(cfg.RuntimeMemory(platform.Memory(os.DirFS("/")))) + heapFloor)
+		debug.SetMemoryLimit(int64(cfg.RuntimeMemory(platform.Memory(os.DirFS("/")))))
 	}
 }
 

@@ -8,7 +8,6 @@ import (
 	"net"
 	"os"
 	"os/signal"
-	"runtime"
 	"sync"
 	"syscall"
 	"time"
@@ -68,6 +67,7 @@ func serveProcess(ctx context.Context, cfg config.Config, servers server.Options
 		return err
 	}
 	limitMemory(&cfg)
+	paceCollector(ctx)
 	signal.Ignore(syscall.SIGPIPE) // a closed log pipe must not kill the node
 	cfg.LiveLogLevel = new(zap.NewAtomicLevelAt(cfg.LogLevel))
 	logger, out := newLogger(os.Stderr, cfg.LiveLogLevel, cfg.LogFormat)
@@ -98,13 +98,7 @@ const maxSettle = 5 * time.Second
 // sleeping for 20 µs at a time, which caused half of a lightly loaded node's wake-ups. Network I/O is not delayed.
 const timerSlack = time.Millisecond
 
-// heapFloor is the size of a GC ballast. Without it, a node with little data collects after every 4 MiB of garbage,
-// which cost 10% of CPU time under load. The ballast is never written, so it uses no physical memory.
-const heapFloor = 32 << 20
-
 func serve(ctx context.Context, cfg config.Config, servers server.Options, settled func(), logger *zap.Logger) error {
-	floor := make([]byte, heapFloor)
-	defer runtime.KeepAlive(floor)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if err := demo.WatchParent(os.Getenv, cancel); err != nil {

@@ -38,7 +38,7 @@ const (
 func (t *Sessions) scheduleExpiry(r *rules.Revision) {
 	if deadline, ok := r.Deadline(); ok {
 		now := t.records.Now()
-		t.Deadlines.Set(r.Key, now, now.Add(min(deadline.Sub(now), recheckAfter)), t.expire)
+		t.Deadlines.Set(r.Key, now, now.Add(min(deadline.Sub(now), recheckAfter)), t.onDeadline)
 	} else {
 		t.Deadlines.Cancel(r.Key)
 	}

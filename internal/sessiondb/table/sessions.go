@@ -32,10 +32,11 @@ type Sessions struct {
 	Logouts   *journal.Journal
 
 	// These are updated whenever a session is written or ends, on this node or on a peer.
-	locks     LockObserver
-	Wakeups   Wakeups
-	Touches   *Touches
-	Deadlines clock.Deadlines[proto.Key] // expiry timers for the sessions written by this node
+	locks      LockObserver
+	Wakeups    Wakeups
+	Touches    *Touches
+	Deadlines  clock.Deadlines[proto.Key] // expiry timers for the sessions written by this node
+	onDeadline func(proto.Key)            // expire; a method value would be allocated again for each timer
 
 	Cleanups *Pool         // expiries, and the upkeep of the users' lists
 	expiring chan struct{} // semaphore for the expiries, which take none of the pool's slots
@@ -69,6 +70,7 @@ func New(
 	t := &Sessions{records: records, defaults: defaults, locks: locks, Cleanups: NewPool()}
 	t.Stopping, t.Stop = context.WithCancel(context.Background())
 	t.expiring = make(chan struct{}, expiryWorkers)
+	t.onDeadline = t.expire
 	t.Deadlines.Limit = records.MaxTimers
 	t.Touches = &Touches{sessions: t, Writers: NewPool()}
 	t.Users = newUserTable(records, t.replicates, t.Wakeups.Wake)
