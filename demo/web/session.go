@@ -44,6 +44,10 @@ type sessionView struct {
 // session serves the visitor's session.
 func (s site) session(w http.ResponseWriter, r *http.Request) {
 	visitor := session.From(r)
+	if err := visitor.Load(r.Context()); err != nil { // or the page would say that the session has ended
+		fail(w, err)
+		return
+	}
 	view := sessionView{s.node.Name(), visitor.ID(), visitor.User(), movesOf(visitor)}
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")

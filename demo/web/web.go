@@ -17,7 +17,6 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
-	"time"
 
 	"klatch"
 	"klatch/demo/casino"
@@ -115,54 +114,16 @@ func newName() string {
 	return first[random.IntN(len(first))] + " " + second[random.IntN(len(second))]
 }
 
-// update is the state sent to the page after every change.
-type update struct {
-	Server string         `json:"server"` // name of the serving node
-	Demo   bool           `json:"demo"`   // whether the page can kill and start servers
-	Player string         `json:"player"` // the visitor's player ID
-	Name   string         `json:"name"`
-	Chips  int            `json:"chips"`
-	Now    time.Time      `json:"now"`
-	Tables []casino.Table `json:"tables"`
-}
-
-// events streams the tables, immediately and after every change. If this server crashes, the browser reconnects to
-// another one and receives the current state.
-func (s site) events(w http.ResponseWriter, r *http.Request) {
-	player, err := s.player(r)
-	if err != nil {
-		fail(w, err)
-		return
-	}
-	w.Header().Set("Content-Type", "text/event-stream")
-	w.Header().Set("Cache-Control", "no-store")
-	fmt.Fprint(w, "retry: 100\n\n") // reconnection delay in milliseconds
-	stream := http.NewResponseController(w)
-	for tables, err := range s.casino.Watch(r.Context()) {
-		if err != nil {
-			return
-		}
-		chips, err := s.casino.ReadBalance(r.Context(), player)
-		if err != nil {
-			return
-		}
-		name := session.From(r).User()
-		data, err := json.Marshal(update{s.node.Name(), s.demo, player, name, chips, time.Now(), tables})
-		if err != nil {
-			return
-		}
-		if _, err := fmt.Fprintf(w, "data: %s\n\n", data); err != nil || stream.Flush() != nil {
-			return
-		}
-	}
-}
-
 // play performs the visitor's action. If a server crashes, the page retries with the same oid, and the casino applies
 // the action only once.
 func (s site) play(w http.ResponseWriter, r *http.Request) {
 	r.Body = http.MaxBytesReader(w, r.Body, 4096)
-	player := session.From(r).String("player")
 	ctx := r.Context()
+	player, err := session.Get[string](session.From(r), "player")
+	if err != nil {
+		fail(w, err)
+		return
+	}
 	table := r.PostFormValue("table")
 	if player == "" {
 		// The page responds by reloading, which creates a new player with a fresh balance.
@@ -170,7 +131,6 @@ func (s site) play(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	op := casino.Operation{UID: player, OID: r.PostFormValue("oid")}
-	var err error
 	do := r.PostFormValue("do")
 	switch do {
 	case "join":

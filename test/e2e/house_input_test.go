@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/chromedp/chromedp"
@@ -142,4 +143,38 @@ func TestCasinoKeepsTheFocus(t *testing.T) {
 	wantFocus("#add")
 	enter("[data-do=leave]")
 	wantFocus("#lobby")
+}
+
+func TestCasinoOpensATableAtItsTop(t *testing.T) {
+	t.Parallel()
+	p := sitDown(t, startDemo(t), narrowWindow)
+	p.do("resize the window", chromedp.EmulateViewport(narrowWindow, 600))
+	p.act("#tables li:last-child a:has(.card)", `if (scrollY == 0) throw Error("the lobby fits"); element.click()`)
+	p.waitFor("#status", "Place your bet")
+	if got := evaluate[float64](p, "scrollY"); got != 0 {
+		t.Errorf("the table is scrolled down by %.0f pixels, want 0", got)
+	}
+}
+
+func TestCasinoLeavesAFrozenServer(t *testing.T) {
+	t.Parallel()
+	d := startDemo(t)
+	p := sitDown(t, d, wideWindow)
+	p.click("#tables a:has(.card)")
+	p.waitFor("#status", "Place your bet")
+	p.act("main", `window.notices = ""
+		const stale = document.querySelector("#stale")
+		new MutationObserver(() => notices += stale.textContent).observe(stale, {childList: true})`)
+	server := p.text("#dealt strong") // no card has been dealt, so it names the one that sends the tables
+	for _, n := range d.Nodes {
+		if n.Name == server {
+			check(t, syscall.Kill(n.PID, syscall.SIGSTOP))
+			t.Cleanup(func() { check(t, syscall.Kill(n.PID, syscall.SIGCONT)) })
+		}
+	}
+	p.click(`[data-bet="50"]`)
+	p.waitFor("#status", "You bet 50")
+	if got := evaluate[string](p, "notices"); !strings.Contains(got, "out of date") || p.text("#stale") != "" {
+		t.Errorf("the page has said %q, and says %q, want that it was out of date", got, p.text("#stale"))
+	}
 }

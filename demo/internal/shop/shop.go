@@ -52,10 +52,15 @@ func cartOf(s *session.Current) []string {
 	return cart
 }
 
-// addToCart appends a product to the cart. A repeated request does not add it twice.
+// addToCart appends a product to the cart. A repeated request does not add it twice, not even if a node that was
+// frozen handles the first attempt much later.
 func addToCart(r *http.Request, s *session.Current) error {
-	if s.User() == "" {
-		return nil // the receipt shows that the session is gone
+	if err := s.Load(r.Context()); err != nil {
+		return err
 	}
-	return s.Set("cart", slices.Compact(append(cartOf(s), r.PathValue("product"))))
+	cart, product := cartOf(s), r.PathValue("product")
+	if s.User() == "" || slices.Contains(cart, product) { // without a user, the receipt shows that the session is gone
+		return nil
+	}
+	return s.Set("cart", append(cart, product))
 }

@@ -5,6 +5,8 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -14,10 +16,12 @@ import (
 	"klatch/session"
 )
 
-// lossy is a transport that calls a handler, and drops every seventh response.
+// lossy is a transport that calls a handler, and drops every seventh response. Like a frozen node, it handles such
+// a PUT again after the visitor's next one.
 type lossy struct {
 	handler http.Handler
 	count   atomic.Int64
+	held    sync.Map // a request to handle again, by the secret of its session
 }
 
 func (l *lossy) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -25,7 +29,16 @@ func (l *lossy) RoundTrip(r *http.Request) (*http.Response, error) {
 	received.Header = r.Header.Clone()
 	w := httptest.NewRecorder()
 	l.handler.ServeHTTP(w, received)
+	secret, _, _ := strings.Cut(r.Header.Get("Cookie"), "~")
+	held, ok := l.held.Load(secret)
+	if ok && r.Method == http.MethodPut && held.(*http.Request).URL.Path != r.URL.Path {
+		l.held.Delete(secret)
+		l.handler.ServeHTTP(httptest.NewRecorder(), held.(*http.Request))
+	}
 	if l.count.Add(1)%7 == 0 {
+		if r.Method == http.MethodPut {
+			l.held.Store(secret, received.Clone(context.Background()))
+		}
 		return nil, io.ErrUnexpectedEOF
 	}
 	return w.Result(), nil

@@ -11,18 +11,37 @@ let completed = Promise.resolve(); // resolves when the most recent action compl
 
 // ---- server communication
 
-// Any server can stream the events. If it crashes, the browser reconnects to another one.
+// silence is how long the page waits for an event, in milliseconds. The server sends one every second.
+const silence = 3000;
+
+// Any server can stream the events. If it crashes, the browser reconnects to another one. The connection to a frozen
+// server reports no error, so the page also reconnects after a silence.
 function follow() {
 	const stream = new EventSource("events");
+	let timer;
+	const reconnect = () => {
+		clearTimeout(timer);
+		stream.close();
+		$("#stale").textContent = "This page is out of date. Reconnecting…";
+		setTimeout(follow, 300);
+	};
+	const wait = () => {
+		clearTimeout(timer);
+		timer = setTimeout(reconnect, silence);
+	};
 	stream.onmessage = event => {
+		wait();
+		$("#stale").textContent = "";
 		latest = JSON.parse(event.data);
 		for (const table of latest.tables) table.seats ??= [];
 		render();
 		onUpdate();
 	};
+	stream.addEventListener("heartbeat", wait);
 	stream.onerror = () => {
-		if (stream.readyState === EventSource.CLOSED) setTimeout(follow, 300); // no server was available
+		if (stream.readyState === EventSource.CLOSED) reconnect(); // no server was available
 	};
+	wait();
 }
 
 // send retries a request until a server responds. Actions carry an ID, so retries are idempotent.
@@ -379,6 +398,9 @@ $("#table").addEventListener("keydown", event => {
 	$(`#controls [aria-keyshortcuts="${CSS.escape(event.key.toLowerCase())}"]`)?.click();
 });
 
-addEventListener("hashchange", render);
+addEventListener("hashchange", () => {
+	render();
+	scrollTo(0, 0); // on a phone, the visitor has scrolled down to the table's link
+});
 onUpdate = () => { onUpdate = () => {}; lookAround(); };
 follow();
