@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"context"
+	"maps"
 	"net/http"
 	"time"
 
@@ -36,7 +37,7 @@ func (r request) serveAction(a page.Action) {
 func (r request) ask(a page.Action) {
 	p, err := a.Prepare(r.forPage(r.ctx))
 	if err != nil {
-		r.fail(http.StatusBadRequest, err)
+		r.tell(r.refusal(a, http.StatusBadRequest, err))
 		return
 	}
 	p.Back = cmp.Or(p.Back, r.visitor.inTenant(section(a.Path)))
@@ -53,7 +54,7 @@ func (r request) perform(a page.Action) message {
 	defer cancel()
 	p, err := a.Prepare(r.forPage(ctx))
 	if err != nil {
-		return r.failure(http.StatusBadRequest, err)
+		return r.refusal(a, http.StatusBadRequest, err)
 	}
 	note, err := p.Run()
 	fields := []zap.Field{zap.String("action", r.withoutTicket())}
@@ -64,10 +65,23 @@ func (r request) perform(a page.Action) message {
 	}
 	r.audit("console action", append(fields, zap.Error(err))...)
 	if err != nil {
-		return r.failure(statusOf(err), err)
+		return r.refusal(a, statusOf(err), err)
 	}
 	return message{
 		Status: http.StatusOK, Title: "Done", Text: p.Done, Note: note, At: time.Now(),
 		Back: cmp.Or(p.Back, r.visitor.inTenant(section(a.Path))), Tenant: r.visitor.tenant,
 	}
+}
+
+// refusal returns the message for an action's error. Its way back refills the form that has sent the query.
+func (r request) refusal(a page.Action, status int, err error) message {
+	m := r.failure(status, err)
+	if a.Refills {
+		query := maps.Clone(r.query)
+		query.Del("ticket")
+		query.Set("tenant", m.Tenant)
+		query.Set("from", a.Path)
+		m.Back = section(a.Path) + "?" + query.Encode()
+	}
+	return m
 }

@@ -16,13 +16,22 @@ import (
 
 // cachePage is the data of the Cache page.
 type cachePage struct {
-	Tenant       string // as selected
-	Rows         []cacheRow
-	Unreachable  []string
-	PurgesPages  bool     // there is an HTTP cache, and this node has the action that purges it
-	Tagged       []string // the Go caches that the visitor can purge by tag
-	Applications []string // those that have caches
-	Roles        string   // of the nodes that hold those caches
+	Tenant      string     // as selected
+	Form        url.Values // what a form has sent before an error
+	Rows        []cacheRow
+	Unreachable []string
+	PurgesPages bool       // there is an HTTP cache, and this node has the action that purges it
+	Tagged      []string   // the Go caches that the visitor can purge by tag
+	Choices     []cacheRow // the applications' caches that the visitor can purge
+	Roles       string     // of the nodes that hold those caches
+}
+
+// Sent returns what the form for an action had in a field before an error, or "".
+func (c cachePage) Sent(action, field string) string {
+	if c.Form.Get("from") != action {
+		return ""
+	}
+	return c.Form.Get(field)
 }
 
 // cacheRow is one cache on the Cache page.
@@ -47,7 +56,7 @@ func (c *console) showCaches(r page.Request) (any, error) {
 		return nil, err
 	}
 	caches := r.Admin.Caches(r.Context(), agent.CacheQuery{Tenant: tenant.Name, Space: tenant.Space})
-	data := cachePage{Tenant: r.Selected, Unreachable: caches.Unreachable}
+	data := cachePage{Tenant: r.Selected, Form: r.Query, Unreachable: caches.Unreachable}
 	allTenants := r.Caller.Allows(admin.ManageCaches.Scope, "")
 	if !allTenants {
 		caches = caches.ForOneTenant()
@@ -63,8 +72,8 @@ func (c *console) showCaches(r page.Request) (any, error) {
 		case agent.ApplicationCache:
 			row := applicationRow(cache, tenant.Name)
 			data.Rows = append(data.Rows, row)
-			if row.Clear != "" && !slices.Contains(data.Applications, cache.Application) {
-				data.Applications = append(data.Applications, cache.Application)
+			if row.Choice != "" {
+				data.Choices = append(data.Choices, row)
 			}
 		case agent.HTTPCache:
 			row := c.httpRow(cache, tenant.Name, allTenants)
@@ -88,10 +97,10 @@ func applicationRow(cache admin.Cache, tenant string) cacheRow {
 	if cache.Application == appcache.Other.Application {
 		return cacheRow{Cache: cache, Title: "Further application caches", Note: "too many to list", Sized: true}
 	}
-	query := url.Values{"tenant": {tenant}, "application": {cache.Application}, "name": {cache.Name}}
+	choice := url.Values{"tenant": {tenant}, "application": {cache.Application}, "name": {cache.Name}}.Encode()
 	return cacheRow{
 		Cache: cache, Title: cache.Name, Note: "of the application " + cache.Application, Sized: true,
-		Clear: "/cache/application?" + query.Encode(), Choice: query.Encode(),
+		Clear: "/cache/application?" + url.Values{"tenant": {tenant}, "cache": {choice}}.Encode(), Choice: choice,
 	}
 }
 
@@ -121,7 +130,7 @@ func (c *console) redisRow(cache admin.Cache, tenant string) cacheRow {
 
 // purgeGoCache invalidates the values of a Go cache that have a tag, or all of them.
 func purgeGoCache(r page.Request) (page.Plan, error) {
-	values := admin.GoSelector{Name: r.Query.Get("name"), Tags: r.Query["tag"], All: !r.Query.Has("tag")}
+	values := admin.GoSelector{Name: r.Query.Get("name"), Tags: tagsIn(r.Query), All: !r.Query.Has("tag")}
 	cache := fmt.Sprintf("Go cache %.64q", values.Name)
 	what, subject := describePurge(cache, values.Tags)
 	return page.Plan{
@@ -147,9 +156,12 @@ func purgeApplicationCache(r page.Request) (page.Plan, error) {
 	if err != nil {
 		return page.Plan{}, err
 	}
-	values := admin.ApplicationSelector{Tags: r.Query["tag"], All: !r.Query.Has("tag")}
-	values.Application = r.Query.Get("application")
-	values.Cache = r.Query.Get("name")
+	values := admin.ApplicationSelector{Tags: tagsIn(r.Query), All: !r.Query.Has("tag")}
+	choice, err := url.ParseQuery(r.Query.Get("cache"))
+	if err != nil {
+		return page.Plan{}, err
+	}
+	values.Name = scopesIn(choice).Name
 	cache := fmt.Sprintf("cache %.64q of the application %.64q", values.Cache, values.Application)
 	what, subject := describePurge(cache, values.Tags)
 	return page.Plan{
@@ -165,11 +177,23 @@ func purgeApplicationCache(r page.Request) (page.Plan, error) {
 	}, values.Check()
 }
 
+// tagsIn returns the tags that a form has sent. Commas separate them, but a tag may contain spaces.
+func tagsIn(query url.Values) (tags []string) {
+	for _, list := range query["tag"] {
+		tags = append(tags, strings.Split(strings.TrimSuffix(list, ","), ",")...)
+	}
+	return tags
+}
+
 // describePurge names the values with any of the tags, or all values, for the visitor and for the audit log.
 func describePurge(cache string, tags []string) (what, subject string) {
 	if len(tags) == 0 {
 		return "All values", cache
 	}
-	joined := strings.TrimSpace(strings.Join(tags, " or "))
-	return fmt.Sprintf("All values with the tag %.200q", joined), cache + ", tag " + redact.Name(joined)
+	quoted, redacted := make([]string, len(tags)), make([]string, len(tags))
+	for i, tag := range tags {
+		quoted[i] = fmt.Sprintf("%.200q", strings.TrimSpace(tag))
+		redacted[i] = redact.Name(strings.TrimSpace(tag))
+	}
+	return "All values with the tag " + strings.Join(quoted, " or "), cache + ", tag " + strings.Join(redacted, " or ")
 }

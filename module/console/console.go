@@ -114,16 +114,16 @@ func (c *console) Handlers() map[string]http.Handler {
 		"POST /logout":      c.handle(request.logOut),
 	}
 	for _, p := range c.pages {
-		all["GET "+exactly(p.Path)] = c.with(p.Need, nil, func(r request) { r.servePage(p) })
+		all["GET "+exactly(p.Path)] = c.with(p.Need, func(r request) { r.servePage(p) })
 		if p.Form {
-			all["POST "+p.Path] = c.with(p.Need, nil, request.servePost)
+			all["POST "+p.Path] = c.with(p.Need, request.servePost)
 		}
 		if p.Find != nil {
-			all["POST "+p.Path+"/find"] = c.with(p.Need, nil, func(r request) { r.serveFind(p) })
+			all["POST "+p.Path+"/find"] = c.with(p.Need, func(r request) { r.serveFind(p) })
 		}
 	}
 	for _, a := range c.actions {
-		act := c.with(a.Need, a.Host, func(r request) { r.serveAction(a) })
+		act := c.with(a.Need, func(r request) { r.serveAction(a) })
 		all["GET "+a.Path] = act
 		all["POST "+a.Path] = act
 	}

@@ -123,9 +123,8 @@ func newFakeCluster(t *testing.T) *fakeCluster {
 	return &fakeCluster{sessions: sessions}
 }
 
-// modulePages stands in for another module. The host in the query selects the tenant of its action.
+// modulePages stands in for another module.
 func (f *fakeCluster) modulePages() page.Set {
-	host := func(query url.Values) string { return query.Get("host") }
 	load := func(r page.Request) (any, error) { return r.TenantName(), nil }
 	reset := func(r page.Request) (page.Plan, error) {
 		return page.Plan{Title: "Reset " + r.TenantName() + "?", Run: func() (string, error) {
@@ -138,7 +137,7 @@ func (f *fakeCluster) modulePages() page.Set {
 		Pages: []page.Page{
 			{Path: "/site", Title: "Site", Need: admin.ViewTenant, Form: true, Data: true, Load: load},
 		},
-		Actions: []page.Action{{Path: "/site/reset", Need: admin.ManageData, Host: host, Prepare: reset}},
+		Actions: []page.Action{{Path: "/site/reset", Need: admin.ManageData, Prepare: reset}},
 	}
 }
 
@@ -454,8 +453,8 @@ func TestModuleAddsPageAndAction(t *testing.T) {
 	b := open(t, server)
 	b.expect("/nodes", `<a href="/site">Site</a>`)
 	b.expect("/site?tenant=shop", "Tenant shop")
-	b.expect("/site/reset?host=shop.example", "Reset shop?", `href="/site?tenant=shop">Cancel`)
-	_, body := b.send(http.MethodPost, "/site/reset?host=shop.example", url.Values{})
+	b.expect("/site/reset?tenant=shop", "Reset shop?", `href="/site?tenant=shop">Cancel`)
+	_, body := b.send(http.MethodPost, "/site/reset?tenant=shop", url.Values{})
 	if !strings.Contains(body, "Confirmed by n1, n2. Not yet by n3") || !slices.Equal(f.reset, []string{"shop"}) {
 		t.Errorf("reset %v, want [shop] and a receipt: %s", f.reset, body)
 	}

@@ -134,10 +134,10 @@ func (r *request) identify() bool {
 }
 
 // with wraps serve in a permission check. Unauthenticated visitors are sent to the login page.
-func (c *console) with(need admin.Permission, host page.HostFunc, serve func(request)) http.Handler {
+func (c *console) with(need admin.Permission, serve func(request)) http.Handler {
 	return c.handle(func(r request) {
 		if r.identify() && (need == admin.ViewCluster || !r.isBare()) {
-			r.authorize(need, host, serve)
+			r.authorize(need, serve)
 		} else {
 			r.askForLogin()
 		}

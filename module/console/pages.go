@@ -45,8 +45,8 @@ func (c *console) ownPages() page.Set {
 			{Path: "/nodes/log-level", Need: admin.ManageMembers, Prepare: setLogLevel},
 			{Path: "/sessions/end", Need: admin.ManageData, Prepare: endSessions},
 			{Path: "/sessions/logout", Need: admin.ManageData, Prepare: logoutAll},
-			{Path: "/cache/go", Need: admin.ManageCaches, Prepare: purgeGoCache},
-			{Path: "/cache/application", Need: admin.ManageData, Prepare: purgeApplicationCache},
+			{Path: "/cache/go", Need: admin.ManageCaches, Refills: true, Prepare: purgeGoCache},
+			{Path: "/cache/application", Need: admin.ManageData, Refills: true, Prepare: purgeApplicationCache},
 			{Path: "/cache/key/delete", Need: admin.ManageData, Prepare: deleteCachedKey},
 		},
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // authorize calls serve if the visitor has the permission.
-func (r request) authorize(need admin.Permission, host page.HostFunc, serve func(request)) {
+func (r request) authorize(need admin.Permission, serve func(request)) {
 	ctx, cancel := context.WithTimeout(r.http.Context(), requestTimeout)
 	defer cancel()
 	r.ctx, r.query = ctx, r.http.URL.Query()
@@ -23,9 +23,8 @@ func (r request) authorize(need admin.Permission, host page.HostFunc, serve func
 			"the klatch command accepts longer input", maxForm))
 		return
 	}
-	switch err := r.chooseTenant(need, host); {
-	case err != nil:
-		r.fail(http.StatusBadRequest, err)
+	r.chooseTenant(need)
+	switch {
 	case r.http.URL.Path == "/" && !r.visitor.token.Allows(access.Read, "") &&
 		r.visitor.token.FirstTenant(access.Read) != "":
 		r.redirect("/tenants") // the landing page for a single-tenant token
@@ -44,18 +43,11 @@ func (r request) authorize(need admin.Permission, host page.HostFunc, serve func
 
 // chooseTenant sets the visitor's tenant, and puts it into the query so that a confirmation form posts to the same
 // tenant. An empty name means that the request is not tenant-specific and requires the scope on all tenants.
-func (r *request) chooseTenant(need admin.Permission, host page.HostFunc) error {
+func (r *request) chooseTenant(need admin.Permission) {
 	if !need.OfTenant {
-		return nil
+		return
 	}
 	name := strings.ToLower(strings.TrimSpace(r.http.FormValue("tenant"))) // no name has capitals or spaces
-	if host != nil && host(r.query) != "" {
-		found, err := r.console.host.Admin.Tenants.ByHost(host(r.query))
-		if err != nil {
-			return err
-		}
-		name = found.Name
-	}
 	if name == "" && !r.visitor.token.Allows(need.Scope, "") {
 		name = r.visitor.token.FirstTenant(need.Scope)
 	}
@@ -63,7 +55,6 @@ func (r *request) chooseTenant(need admin.Permission, host page.HostFunc) error 
 	r.query.Set("tenant", name)
 	r.http = r.http.WithContext(r.http.Context()) // a copy
 	r.http.URL = &url.URL{Path: r.http.URL.Path, RawQuery: r.query.Encode()}
-	return nil
 }
 
 // link is an entry of the navigation.

@@ -74,14 +74,14 @@ func (w *Writers) While(t testing.TB, nodes testcluster.Cluster, step func()) (s
 	}
 	loadgen.Workload{Clients: len(clients), Pause: 20 * time.Millisecond, Do: func(client, _ int) {
 		c, v := clients[client], w.writtenBy(client)
-		if timed(c.Set, Values{v.First + v.Count, 1, v.Size}) != nil {
+		if timed(c.Set, Values{First: v.First + v.Count, Count: 1, Size: v.Size}) != nil {
 			return
 		}
 		w.counts[client]++
 		if timed(c.Invalidate, Values{First: v.First - 1, Count: 1}) != nil {
 			return
 		}
-		earlier := Values{v.First + v.Count/2, 1, v.Size}
+		earlier := Values{First: v.First + v.Count/2, Count: 1, Size: v.Size}
 		hits, err := c.Hits(earlier)
 		if err == nil && hits == 0 {
 			err = fmt.Errorf("%s: missed %+v", time.Now().Format(time.StampMilli), earlier)

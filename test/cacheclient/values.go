@@ -7,12 +7,16 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"klatch/internal/appcache"
 	"klatch/internal/loadgen"
 	"klatch/internal/testkit/testcluster"
 )
 
 // Values is a range of numbered keys. Each has a value of Size bytes, which repeats the key.
-type Values struct{ First, Count, Size int }
+type Values struct {
+	First, Count, Size int
+	Tag                string // of each value, unless it is empty
+}
 
 func (v Values) key(i int) string { return fmt.Sprintf("%022d", v.First+i) }
 
@@ -28,11 +32,15 @@ func (v Values) keys() string { return `["` + v.join(v.key, `","`) + `"]` }
 
 // items returns the JSON member of a put or a fill, which bytes must follow.
 func (v Values) items() string {
+	tags := ""
+	if v.Tag != "" {
+		tags = fmt.Sprintf(`,"tags":[%q]`, appcache.Name{Application: "load", Cache: "load"}.TagScope(v.Tag))
+	}
 	item := func(i int) string {
 		if v.Size == 0 {
 			return fmt.Sprintf(`{"key":%q}`, v.key(i))
 		}
-		return fmt.Sprintf(`{"key":%q,"length":%d,"ttlMs":3600000}`, v.key(i), v.Size)
+		return fmt.Sprintf(`{"key":%q,"length":%d,"ttlMs":3600000%s}`, v.key(i), v.Size, tags)
 	}
 	return `"items":[` + v.join(item, ",") + `]`
 }
@@ -52,7 +60,7 @@ func (v Values) batches() (all []Values) {
 	const maxKeys, maxBytes = 500, 600 << 10
 	step := min(maxKeys, maxBytes/v.Size)
 	for i := 0; i < v.Count; i += step {
-		all = append(all, Values{v.First + i, min(step, v.Count-i), v.Size})
+		all = append(all, Values{v.First + i, min(step, v.Count-i), v.Size, v.Tag})
 	}
 	return all
 }

@@ -27,9 +27,6 @@ type Set struct {
 // Loader returns a template's data. Errors are shown to the visitor; see [BadInput].
 type Loader func(Request) (any, error)
 
-// HostFunc returns the host that a query is about, or "". That host's tenant replaces the one that the visitor chose.
-type HostFunc func(query url.Values) string
-
 // Page is a console page. The navigation has a tab for each page whose path has a single element.
 type Page struct {
 	Path  string
@@ -54,7 +51,8 @@ type Page struct {
 type Action struct {
 	Path string
 	Need admin.Permission
-	Host HostFunc // optional
+	// Refills is set if a form on the action's page sends the query. After an error, that page gets the query too.
+	Refills bool
 	// Prepare validates the query and describes what will happen. It changes nothing.
 	Prepare func(Request) (Plan, error)
 }
