@@ -48,7 +48,7 @@ func (s *Service) plan() step {
 		next.Waits = next.Waits || s.isAhead
 		return func(ctx context.Context) { s.found(ctx, r, next) }
 	case rank < 0 && s.opts.Gossips:
-		return func(ctx context.Context) { _ = tell(ctx, s, r.Members[0].Node, joinMethod, self) } // at each tick
+		return func(ctx context.Context) { _ = notify(ctx, s, r.Members[0].Node, joinMethod, self) } // at each tick
 	}
 	return nil
 }

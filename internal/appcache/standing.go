@@ -72,7 +72,7 @@ type standing struct {
 
 // view is what calls need of the standing, without its lock. It is immutable.
 type view struct {
-	log           *purgeLog // nil unless this node may answer checks while it has a lease
+	log           *purgeLog // nil unless this node may serve checks while it has a lease
 	renewed, from time.Time
 
 	leader   string // its name; empty if there is none
@@ -173,7 +173,7 @@ func (s *Service) lead(r roster) {
 	}
 }
 
-// RolledBack tells s that the store has lost writes.
+// RolledBack notifies s that the store has lost writes.
 func (s *Service) RolledBack() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -9,7 +9,7 @@ import (
 	"klatch/proto"
 )
 
-// This file tells operators how the caches are doing.
+// This file reports how the caches are doing.
 
 // A node reports for so long that a call has failed, and that it has evicted a small written value.
 const failureWarning, evictionWarning = time.Minute, 15 * time.Minute
@@ -28,7 +28,7 @@ type Role string
 const (
 	Leader Role = "leader"
 	Backup Role = "backup"
-	Member Role = "member" // it answers checks, but has no values, or not all of them yet
+	Member Role = "member" // it serves checks, but has no values, or not all of them yet
 	Apart  Role = "apart"  // it is one of several nodes without gossip
 )
 

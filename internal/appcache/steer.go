@@ -142,13 +142,13 @@ func (s *Service) propose(ctx context.Context, base, next roster) bool {
 	}
 	s.mu.Unlock()
 	if err == nil && next.Holders > 0 && next.rank(s.opts.Self) < 0 {
-		_ = tell(ctx, s, next.Members[0].Node, rosterMethod, next) // or the successor reads it a little later
+		_ = notify(ctx, s, next.Members[0].Node, rosterMethod, next) // or the successor reads it a little later
 	}
 	return err == nil
 }
 
-// tell makes a call that has no reply.
-func tell[C any](ctx context.Context, s *Service, node string, method cluster.Method[C, struct{}], c C) error {
+// notify makes a call that has no reply.
+func notify[C any](ctx context.Context, s *Service, node string, method cluster.Method[C, struct{}], c C) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	_, err := cluster.Call(ctx, s.opts.Peers, node, method, c)
@@ -166,7 +166,7 @@ func (s *Service) serveRoster(_ context.Context, r roster) (struct{}, error) {
 
 // serveJoin serves joinMethod. It first calls the node back, since an unreachable member would stall the writes.
 func (s *Service) serveJoin(ctx context.Context, node proto.Sender) (struct{}, error) {
-	err := tell(ctx, s, node.Node, rosterMethod, s.currentRoster())
+	err := notify(ctx, s, node.Node, rosterMethod, s.currentRoster())
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	// The node keeps asking. A request that waited here might add it after it has gone.

@@ -75,7 +75,7 @@ func (c *Config) instanceName() string {
 
 // NameOfPlace returns a name for the node that listens on a local address of this host. Host names alone are not
 // unique: some platforms call each instance localhost. A container that restarts in the same place gets the same name,
-// which tells it that its predecessor is dead, so it need not wait for that node's registration to expire.
+// which shows it that its predecessor is dead, so it need not wait for that node's registration to expire.
 func NameOfPlace(address string) string {
 	boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // only Linux has one
 	place := []string{hostName(), address, string(boot)}

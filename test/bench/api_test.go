@@ -56,21 +56,28 @@ func serveBare(address string) {
 	})))
 }
 
-var nodeMiB = flag.Int("node-memory", 512, "the memory of the node in BenchmarkManySessions, in `MiB`")
+var (
+	nodeMiB      = flag.Int("node-memory", 512, "the memory of the node in ManySessions, in `MiB`")
+	manySessions = flag.Int("many", 100_000, "how many sessions ManySessions creates")
+	onEmbedded   = flag.Bool("embedded", false, "run ManySessions on the embedded store instead of SQLite")
+)
 
-// BenchmarkManySessions reads 100,000 sessions at random from one node. It fails if the node needs the store for over
+// BenchmarkManySessions reads sessions at random from one node. It fails if the node needs the store for over
 // a tenth of the requests, or exceeds its memory by over a quarter. It also reports the memory in which Redis holds the
 // same attributes.
 func BenchmarkManySessions(b *testing.B) {
-	const count = 100_000
-	memory := *nodeMiB << 20
+	count, memory := *manySessions, *nodeMiB<<20
 	b.Run("Redis", func(b *testing.B) {
 		b.ReportMetric(0, "ns/op")
 		b.ReportMetric(float64(redisMemoryFor(b, count)>>20), "MiB-resident")
 	})
 	for _, build := range builds(b) {
 		b.Run(build.name, func(b *testing.B) {
-			n := startCluster(b, 1, testcluster.SQLite(b), func(n *testcluster.Node) []string {
+			store := testcluster.SQLite(b)
+			if *onEmbedded {
+				store = embedded
+			}
+			n := startCluster(b, 1, store, func(n *testcluster.Node) []string {
 				n.Program = build.path
 				return []string{"--memory", fmt.Sprint(memory)}
 			})[0]

@@ -68,7 +68,7 @@ func (c *comparison) validateByAttribute(v Verdict, response Response) (Verdict,
 }
 
 // mergesObjects reports whether a session manager's save merges although it has read what has changed. A page shows the
-// cart, and stores a form. It may only write objects and CSRF tokens that nobody else has changed. A flag, a number or
+// cart, and stores a form. It may only write objects and CSRF tokens that no other has changed. A flag, a number or
 // a text may follow from what it has read, as "verified" and a cart's total do.
 func (c *comparison) mergesObjects() bool {
 	latest := c.latest()
