@@ -124,7 +124,7 @@
   <exclude-pattern>.*/main/java/klatch/spring/session/SessionManager.java</exclude-pattern>
   <exclude-pattern>.*/main/java/klatch/spring/session/Sessions.java</exclude-pattern>
   <exclude-pattern>.*/main/java/klatch/spring/session/StoredSession.java</exclude-pattern>
-  <exclude-pattern>.*/main/java/klatch/spring/session/Turns.java</exclude-pattern>
+  <exclude-pattern>.*/main/java/klatch/spring/session/StepQueues.java</exclude-pattern>
   <exclude-pattern>.*/main/java/klatch/spring/session/VersionCookie.java</exclude-pattern>
   <exclude-pattern>.*/main/java/klatch/spring/session/Visit.java</exclude-pattern>
   <exclude-pattern>.*/main/java/klatch/spring/session/WebSockets.java</exclude-pattern>

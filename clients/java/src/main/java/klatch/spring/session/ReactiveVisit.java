@@ -209,7 +209,7 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
             return runBlock(block);
         }
         Duration maxWait = Duration.ofSeconds(sessions.settings.client().timeoutSeconds);
-        return workers.turns.take(this, this, maxWait, runBlock(block)).contextWrite(Context.of(this, true));
+        return workers.queues.take(this, this, maxWait, runBlock(block)).contextWrite(Context.of(this, true));
     }
 
     private <T> Mono<T> runBlock(Supplier<? extends Mono<T>> block) {

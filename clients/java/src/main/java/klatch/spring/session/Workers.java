@@ -28,7 +28,7 @@ final class Workers implements AutoCloseable {
      */
     private static final Duration MAX_WAIT = Duration.ofSeconds(13);
 
-    final Turns turns = new Turns();
+    final StepQueues queues = new StepQueues();
     /** Keeps half of the threads of {@link #load} free of waits for turns. */
     final Semaphore turnWaits = new Semaphore(MAX_THREADS / 2);
 
@@ -65,7 +65,7 @@ final class Workers implements AutoCloseable {
             Key key = session.key;
             return key == null || session.ended || session.remote.hasLock()
                     ? call(step)
-                    : turns.take(key.id(), session.visit, MAX_WAIT, on(waiting, step));
+                    : queues.take(key.id(), session.visit, MAX_WAIT, on(waiting, step));
         });
     }
 

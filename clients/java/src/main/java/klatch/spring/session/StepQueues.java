@@ -11,9 +11,9 @@ import reactor.core.scheduler.Schedulers;
 
 /**
  * Runs Monos, here called steps, one after another if they have the same key, such as a session's ID. A step that waits
- * for its turn occupies no thread.
+ * for the earlier ones occupies no thread.
  */
-final class Turns {
+final class StepQueues {
     /** For each key, a future that completes when its running and waiting steps have all ended. */
     private final Map<Object, CompletableFuture<Void>> last = new ConcurrentHashMap<>();
 
@@ -37,7 +37,7 @@ final class Turns {
                     .then(step)
                     // When this step and the earlier ones have ended, let the next step start. Do that on another
                     // thread, to avoid a stack overflow: if a long line of waiting steps has timed out, each of them
-                    // only passes the turn on, and on one thread each would do so from inside its predecessor's call.
+                    // only lets the next start, and on one thread each would do so inside its predecessor's call.
                     .doOnTerminate(() -> earlier.thenRunAsync(pass, Schedulers.parallel()::schedule))
                     .contextWrite(context)
                     .toFuture();
