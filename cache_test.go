@@ -33,7 +33,7 @@ func TestCacheLoadsEachValueOncePerCluster(t *testing.T) {
 				for i := range 20 {
 					reading.Go(func() {
 						if got, err := cache.Get(t.Context(), fmt.Sprint("tea ", i)); err != nil ||
-							got != (nodetest.Price{7, "acme"}) {
+							got != (nodetest.Price{Cents: 7, Brand: "acme"}) {
 							t.Errorf("Get() = %v, %v, want {7 acme}, nil", got, err)
 						}
 						if _, err := cache.Get(t.Context(), "no tea"); !errors.Is(err, ErrNotFound) {
