@@ -23,16 +23,20 @@ func TestScenariosOnCouchbaseWaitForFewWrites(t *testing.T) {
 			s.start(t, map[string]string{
 				"store.url": couchbase.URL, "store.user": "Administrator", "store.password": "password",
 			})
+			login := transaction
+			if application.Name == Django.Name {
+				login += transaction // cycle_key() ends the old key at once, before the view names the user
+			}
 			for _, c := range []struct {
 				name    string
 				browser func(*testing.T) browser
 				send    func(browser)
 				want    int
 			}{
-				{"a guest's login", s.visit, func(b browser) { b.login(s.newUser()) }, transaction},
+				{"a guest's login", s.visit, func(b browser) { b.login(s.newUser()) }, login},
 				{"a login and a save", s.visit, func(b browser) {
 					b.login(s.newUser()).do("PUT /app?name=x&value=y")
-				}, transaction + 1},
+				}, login + 1},
 				{"a logout", s.login, func(b browser) { b.try("POST /logout").want(t, http.StatusOK) }, 2},
 			} {
 				// On a slow machine, unrelated writes can add to the count, so take the lowest.

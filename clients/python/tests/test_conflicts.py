@@ -131,7 +131,7 @@ class SeveralSavesTests(SimpleTestCase):
             with recorded_calls() as calls:
                 browser.submit(add("pen", 1), call("save"), add("ink", 2), call("save"), login(1), path=path)
             snapshots = [body["snapshot"] for _, _, body in calls if body and "snapshot" in body]
-            self.assertEqual(["attributes" in snapshot for snapshot in snapshots], [False] * 3)
+            self.assertEqual(["attributes" in snapshot for snapshot in snapshots], [False] * 4)
 
     def test_later_save_conflicts_with_any_protected_change(self):
         browser = Browser(a=1)

@@ -1,7 +1,8 @@
-"""A guest's cycle_key() waits for the request's save, without the application noticing."""
+"""cycle_key() waits for the request's save if the old key has no session, without the application noticing."""
 
 import asyncio
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from importlib import import_module
 
 from django.conf import settings
@@ -22,12 +23,30 @@ class CycleKeyTests(TestCase):
             with self.subTest(engine), self.settings(SESSION_ENGINE=engine):
                 self.assertEqual(scenario(), want)
 
-    def test_login_is_one_write(self) -> None:
+    def test_second_click_is_one_write(self) -> None:
         browser = Browser(cart=1)
+        browser.copy().submit(login(1))
         with recorded_calls() as calls:
             browser.submit(login(1))
         self.assertEqual([route for route, *_ in calls], ["GET /v1/session?passive", "POST /v1/session/rotate"])
         self.assertEqual((browser.read(), browser.state()["user"]), ({"cart": 1}, "1"))
+
+    def test_old_cookie_loses_its_voucher_before_the_view_ends(self) -> None:
+        browser = Browser(voucher=1)
+        old, seen = browser.copy(), []
+
+        def look(_: HttpRequest) -> None:
+            with ThreadPoolExecutor() as elsewhere:
+                seen.append(elsewhere.submit(old.read).result())
+
+        browser.submit(login(1), look)
+        self.assertEqual((seen, browser.read()), ([{}], {"voucher": 1}))
+
+    def test_key_that_a_second_click_reads_is_stored(self) -> None:
+        browser, seen = Browser(cart=1), []
+        browser.copy().submit(login(1))
+        browser.submit(login(1), lambda request: seen.append(store().exists(request.session.session_key)))
+        self.assertEqual((seen, browser.state()["user"]), ([True], "1"))
 
     def test_key_that_the_view_reads_is_stored_and_becomes_the_cookie(self) -> None:
         def scenario() -> object:
@@ -72,5 +91,6 @@ class CycleKeyTests(TestCase):
                 seen.extend([session.session_key, calls])
 
         browser = Browser(cart=1)
+        browser.copy().submit(login(1))
         browser.submit(login(1), lambda request: asyncio.run(look(request.session)))
         self.assertEqual(seen, [browser.key, []])

@@ -39,9 +39,8 @@ class ReportingTests(SimpleTestCase):
             ("/shop/baskets", "/shop/baskets"),
             ("/basket" + "é" * 300, "/basket" + "é" * 193),
         ):
-            steps = [put(a=2), call("save"), call("cycle_key"), call("save")]
             with self.subTest(url), recorded_calls() as calls:
-                response = browser.post(url, steps=steps, SCRIPT_NAME="/app")
+                response = browser.post(url, steps=[put(a=2), call("save"), call("cycle_key")], SCRIPT_NAME="/app")
                 sent = [[body["snapshot"][key] for key in ("framework", "method", "route")] for *_, body in calls[1:]]
                 self.assertEqual((response.status_code, sent), (200, [["django", "POST", want]] * 3))
 

@@ -14,7 +14,6 @@ from asgiref.sync import sync_to_async
 from django.conf import settings
 from django.contrib.auth.signals import user_logged_out
 from django.contrib.sessions import middleware
-from django.contrib.sessions.exceptions import SessionInterrupted
 from django.dispatch import receiver
 from django.http import HttpRequest, HttpResponse, HttpResponseBase
 from django.urls import get_resolver, get_urlconf
@@ -136,7 +135,6 @@ class SessionMiddleware(middleware.SessionMiddleware):
         # If the application replaces request.session and then logs in, the login must still send that proof, so that it
         # cannot undo another request's logout. See SessionStore._choose_proof.
         request._klatch_remote = session.remote
-        request._klatch_session = session
         if version := _VERSION.fullmatch(request.COOKIES.get(_version_cookie(), "")):
             session.remote.version = version[0]
         if session.session_key and is_on_locked_path(request):
@@ -180,11 +178,9 @@ class SessionMiddleware(middleware.SessionMiddleware):
 
     def _save(self, request: HttpRequest, response: HttpResponseBase, session: SessionStore) -> HttpResponseBase:
         session.status = response.status_code
+        session.defers_rotation = False
         try:
-            try:
-                response = super().process_response(request, response)
-            finally:
-                _finish_rotation(request)
+            response = super().process_response(request, response)
         except KlatchError as error:
             response = _error_page(request, error)
             if session.remote.issued and (error.is_conflict or (session.user_name and not session.remote.user)):
@@ -225,14 +221,6 @@ def _on_logout(request: HttpRequest | None = None, **kwargs: Any) -> None:
     session = getattr(request, "session", None)
     if isinstance(session, SessionStore):
         session.remote.replaced = False
-
-
-def _finish_rotation(request: HttpRequest) -> None:
-    """Complete a cycle_key() that no save has followed, as after status 500, so that the old key ends."""
-    if (session := getattr(request, "_klatch_session", None)) is not None:
-        session.defers_rotation = False
-        with contextlib.suppress(SessionInterrupted):  # it has ended already
-            session.finish_rotation()
 
 
 @functools.cache

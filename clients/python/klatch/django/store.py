@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import copy
 import logging
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
 from importlib import import_module
@@ -73,7 +73,6 @@ class SessionStore(BaseSession, SessionBase):
     _bookkeeping = frozenset([EXPIRY_KEY])
     _stored_key: str | None = None
     _next_key: str | None = None  # the key that cycle_key() has drawn, until the session has moved to it
-    _at_cycle_key: SessionStore  # a copy of this object from that call
 
     def __init__(self, session_key: str | None = None) -> None:
         SessionBase.__init__(self, session_key)
@@ -100,7 +99,7 @@ class SessionStore(BaseSession, SessionBase):
         On an event loop, which must not wait for a node, it returns the key that the next save will store.
         """
         if self._next_key and not _is_on_event_loop():
-            self.finish_rotation()
+            self._finish_rotation()
         return self._next_key or self._stored_key
 
     @property
@@ -109,7 +108,7 @@ class SessionStore(BaseSession, SessionBase):
 
     @_session_key.setter
     def _session_key(self, key: str | None) -> None:
-        self.finish_rotation()
+        self._finish_rotation()
         self._stored_key = key if self._validate_session_key(key) else None
 
     @property
@@ -161,7 +160,7 @@ class SessionStore(BaseSession, SessionBase):
         return not other.replaced and self._decode(other.state, Accesses()) is not None
 
     def create(self) -> None:
-        self.finish_rotation()
+        self._finish_rotation()
         self._create(self._get_new_session_key(), first_visit=not self._is_standalone, ending=self._ending)
         self.modified = True
 
@@ -199,40 +198,26 @@ class SessionStore(BaseSession, SessionBase):
     def cycle_key(self) -> None:
         """Replace the key atomically. Raise SessionInterrupted if another request has logged out.
 
-        login() calls this for a guest, and assigns the user afterwards. So a guest's key is replaced only with the next
-        save, or when session_key is read. The login is then one transaction, which the nodes can recognize if a double
-        click repeats it.
+        login() calls this, and assigns the user afterwards. If the old key has no session, the new one is stored only
+        with the next save, or when session_key is read. The login is then one transaction, which the nodes can
+        recognize as the second click of a double click. A stored session moves at once, or another request with the
+        old key could still spend its voucher.
         """
         self._ensure_loaded()
-        is_guest = not self.user_name and not self.remote.user
-        if not is_guest or not self.defers_rotation or self.remote.locks.are_inherited:
+        is_stored = bool(self.remote.state) and not self.remote.is_late
+        if is_stored or not self.defers_rotation or self.remote.locks.are_inherited:
             self._rotate({})
-            return
-        now = copy.copy(self)
-        now._accesses = copy.deepcopy(self._accesses)
-        data = self._codec.decode(self._codec.encode(unobserved(self._session)))
-        now._session_cache = ObservedDict(data, now._accesses) if self._is_observed else data
-        self._at_cycle_key = now
-        self._next_key = self._get_new_session_key()
-        self.modified = True
+        else:
+            self._next_key = self._get_new_session_key()
+            self.modified = True
 
     async def acycle_key(self) -> None:
         await sync_to_async(self.cycle_key)()
 
-    def finish_rotation(self) -> None:
-        """Complete a deferred cycle_key(). As on any engine, it saves none of the changes that came after that call."""
-        if not self._next_key or self.error:
-            return
-        self._choose_proof()
-        earlier = self._at_cycle_key
-        with self._rotating() as key:
-            try:
-                earlier._rotate({}, key)
-            finally:
-                self.error = earlier.error
-                self._snapshot = earlier._snapshot
-                self._stored_key = earlier._stored_key
-                self._known_key = earlier._known_key
+    def _finish_rotation(self) -> None:
+        """Complete a deferred cycle_key()."""
+        if self._next_key and not self.error:
+            self._rotate({})
 
     @classmethod
     def clear_expired(cls) -> None:
@@ -429,21 +414,10 @@ class SessionStore(BaseSession, SessionBase):
             own.remote.version = self.remote.version
 
     def _rotate(self, options: Fields, key: str | None = None) -> None:
-        with self._rotating() as deferred:
-            self._ensure_loaded()
-            self._choose_proof()
-            super()._rotate(options, key or deferred)
-
-    @contextlib.contextmanager
-    def _rotating(self) -> Iterator[str | None]:
-        """Yield the key of a deferred cycle_key(), if any. If the rotation fails, no save may use the old key."""
-        key, self._next_key = self._next_key, None
-        try:
-            yield key
-        except BaseException:
-            if key != self.remote.key:
-                self._next_key = key
-            raise
+        deferred, self._next_key = self._next_key, None
+        self._ensure_loaded()
+        self._choose_proof()
+        super()._rotate(options, key or deferred)
 
     def _store_of_request(self, key: str) -> SessionStore | None:
         """Return request.session if that is another SessionStore for the same session key, and otherwise None."""
@@ -526,10 +500,10 @@ def idle_until(date: datetime) -> int:
 
 
 def _complete_cycle_key(key: str | None) -> None:
-    """If the request has deferred a cycle_key() from or to key, complete it, because key is about to be looked up."""
+    """If the request has deferred a cycle_key() to key, complete it, because key is about to be looked up."""
     own = getattr(current_request.get(), "session", None)
-    if isinstance(own, SessionStore) and key in (own._next_key, own._stored_key):
-        own.finish_rotation()
+    if isinstance(own, SessionStore) and key == own._next_key:
+        own._finish_rotation()
 
 
 def _is_on_event_loop() -> bool:
