@@ -77,7 +77,7 @@ type Twin struct {
 // RememberMe is a record's part in a "remember me" login. Like a [Lease], it is immutable.
 type RememberMe struct {
 	Token   string // the ID of the token that logs this session's device in again
-	IsToken bool   // the record is such a token: it has a user and a timeout like a session, but no attributes
+	IsToken bool   // the record is such a token: it has a user and a timeout like a session
 }
 
 // Session is a session record. Decoded records are shared between requests, so modify only a [Session.Clone].

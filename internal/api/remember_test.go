@@ -120,6 +120,28 @@ func TestRememberTokenOutlivesWhatIsNoLogout(t *testing.T) {
 	})
 }
 
+func TestRememberTokensOfADoubleClickEndTogether(t *testing.T) {
+	for kept := range 2 {
+		r := newRig(t)
+		created := r.expect(201, "POST", "/v1/sessions", `{"attributes":{"cart":1}}`, shop)
+		guest := fmt.Sprint(sessionHeader, ": ", created.body["secret"])
+		var clicks [2]device
+		for i := range clicks {
+			secret := rand.Text()
+			login := fmt.Sprintf(`{"user":"ann","automatic":true,"secret":%q}`, secret)
+			r.expect(200, "POST", rotatePath, login, guest, shop)
+			clicks[i] = device{cookie: sessionHeader + ": " + secret, token: rand.Text()}
+			body := fmt.Sprintf(`{"token":%q,"idle":"1h"}`, clicks[i].token)
+			r.expect(204, "PUT", rememberPath, body, clicks[i].cookie, shop)
+		}
+		r.expectRemembered(clicks[0], true)
+		r.expectRemembered(clicks[1], true)
+		r.expect(204, "DELETE", "/v1/session", "", clicks[kept].cookie, shop)
+		r.expectRemembered(clicks[0], false)
+		r.expectRemembered(clicks[1], false)
+	}
+}
+
 func TestRememberTokenIsNoSession(t *testing.T) {
 	r := newRig(t)
 	d := r.rememberedDevice()

@@ -4,7 +4,7 @@
 // so it would also undo every logout. A client therefore ties the cookie to a remember token, and believes it only
 // while that token lives.
 //
-// A token is stored as an empty session of its user, so a revocation ends it like any other. No application sees it as
+// A token is stored as a session of its user, so a revocation ends it like any other. No application sees it as
 // a session. The sessions of its device name it in Remember, and whatever logs one of them out also ends the token.
 package remember
 
@@ -13,6 +13,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"klatch/internal/clock"
@@ -26,6 +27,8 @@ import (
 const (
 	// tokenMark starts the secret of a token, so that nodes that do not know tokens accept none as a cookie.
 	tokenMark = "\x01"
+	// issuer is the only attribute of a token. It has the result of loginOf, and the ID that has asked for the token.
+	issuer = "issuer"
 	// takeoverWait is how long a check waits for a login to take over the token of an evicted session, and
 	// takeoverPoll how often it looks.
 	takeoverWait, takeoverPoll = time.Second, 25 * time.Millisecond
@@ -75,6 +78,7 @@ func (t Tokens) Issue(ctx context.Context, id, proof string, token sessiondb.Sec
 	tokens.Application = tokens.Application.OrNamed(owner.Value.Application.String())
 	draft := sessiondb.Draft{
 		Secret: tokenMark + token, Request: id, User: owner.Value.User, Idle: idle, Absolute: rules.Never,
+		Attributes: map[string]sessiondb.Value{issuer: sessiondb.Bytes([]byte(loginOf(owner) + id))},
 	}
 	if _, err := tokens.Create(ctx, draft); err != nil {
 		return err
@@ -140,12 +144,43 @@ func (t Tokens) link(ctx context.Context, id, proof, user, token string) error {
 		case entry.Value.RememberToken() == token:
 			return nil
 		}
-		if err := t.db.EndToken(ctx, entry.Value.RememberToken()); err != nil {
+		if err := t.retire(ctx, entry, id, token); err != nil {
 			return err
 		}
-		next := t.db.Rules().NextRecord(entry.Value)
-		next.Remember = &proto.RememberMe{Token: token}
-		_, err = t.db.Sessions.Rewrite(ctx, entry, next, proto.Touched{Key: entry.Value.Key, Version: next.Version})
-		return err
+		return t.setToken(ctx, entry, proto.RememberMe{Token: token})
 	})
+}
+
+// loginOf identifies the cookie from which a session has logged in. Both logins of a double click have the same one.
+func loginOf(session *table.Entry) string { return fmt.Sprint(session.Value.Parent, " ") }
+
+// retire ends the token of a session, which a request with the given ID is about to replace with next.
+//
+// After a double click, two cookies can name one session, and the browser may keep the token of either response. The
+// other click's token therefore stays, and next names it, so that a logout ends both.
+func (t Tokens) retire(ctx context.Context, session *table.Entry, id, next string) error {
+	previous := session.Value.RememberToken()
+	if previous == "" || session.Value.Parent == 0 {
+		return t.db.EndToken(ctx, previous)
+	}
+	old, err := t.db.Sessions.Read(ctx, t.db.Key(previous), record.Latest)
+	if err != nil {
+		return t.db.EndToken(ctx, previous)
+	}
+	by, _ := old.Value.Attributes.Get(issuer)
+	if asker, sameLogin := strings.CutPrefix(string(by.Data), loginOf(session)); !sameLogin || asker == id {
+		return t.db.EndToken(ctx, previous)
+	}
+	token, err := t.db.Sessions.Read(ctx, t.db.Key(next), record.Latest)
+	if err != nil {
+		return table.GoneIfNotFound(err)
+	}
+	return t.setToken(ctx, token, proto.RememberMe{Token: previous, IsToken: true})
+}
+
+func (t Tokens) setToken(ctx context.Context, entry *table.Entry, remember proto.RememberMe) error {
+	next := t.db.Rules().NextRecord(entry.Value)
+	next.Remember = &remember
+	_, err := t.db.Sessions.Rewrite(ctx, entry, next, proto.Touched{Key: entry.Value.Key, Version: next.Version})
+	return err
 }
