@@ -27,8 +27,8 @@ var stablePackages = []string{".", "session", "session/gorilla", "session/scs", 
 
 // withdrawn matches the names whose removal has an upgrade step in the changelog: the RPCs by which nodes before 0.5.0
 // served the application caches, and their hints on who waits for a turn. TestUpgradeCaches and TestUpgrade run such
-// nodes beside current ones. The proxies' sharing version only told those of 0.3.0 apart.
-var withdrawn = regexp.MustCompile(`^rpc (appcache\.|handover\.|purge\.catch-up|proxy\.fetch reply\.Sharing |` +
+// nodes beside current ones.
+var withdrawn = regexp.MustCompile(`^rpc (appcache\.|handover\.|purge\.catch-up|` +
 	`purge\.\S+ \w+\.(Covers|Previous)\[|turn\.\S+ request\.(Lost|OftenChanges|RarelyChanges|Uses) )`)
 
 // TestNamesOfReleasesRemain checks that nothing on which users or peers depend by name is removed, renamed or given

@@ -49,8 +49,9 @@ type peers struct {
 
 // peerReply is the reply to fetchMethod.
 type peerReply struct {
-	Kind   replyKind
-	Record []byte // an encoded objectRecord
+	Kind    replyKind
+	Record  []byte // an encoded objectRecord
+	Sharing int    // replyObject only: httpcache.SharingVersion, without which nodes of 0.4.0 ignore the reply
 }
 
 type replyKind uint8
@@ -240,7 +241,7 @@ func replyWith(o *object, q peerRequest) peerReply {
 	if refusal, refused := refusalFor(o.Response, int64(len(o.body)), q); refused {
 		return refusal
 	}
-	return peerReply{Kind: replyObject, Record: o.record(q.Key).Encode()}
+	return peerReply{Kind: replyObject, Record: o.record(q.Key).Encode(), Sharing: httpcache.SharingVersion}
 }
 
 // refusalFor reports whether r must be withheld from a peer, and if so returns the reply to send. If the peer needs a
