@@ -13,7 +13,7 @@ import klatch.servlet.SessionLock;
  */
 final class LockedBlocks implements SessionLock.Provider {
     private final Exchange exchange;
-    private final ReentrantLock turn = new ReentrantLock();
+    private final ReentrantLock blockMutex = new ReentrantLock();
     /**
      * The actions that {@link #whenIdle} has put off until the running block ends, or null if no block is running. It
      * is guarded by this object's monitor.
@@ -49,7 +49,7 @@ final class LockedBlocks implements SessionLock.Provider {
     }
 
     boolean isRunningInThisThread() {
-        return turn.isHeldByCurrentThread();
+        return blockMutex.isHeldByCurrentThread();
     }
 
     synchronized boolean isRunning() {
@@ -72,10 +72,10 @@ final class LockedBlocks implements SessionLock.Provider {
     }
 
     private Exit takeTurn() {
-        if (turn.isHeldByCurrentThread()) {
+        if (blockMutex.isHeldByCurrentThread()) {
             return () -> {};
         }
-        if (!Requests.awaitTurn(turn, exchange.manager.timeoutSeconds())) {
+        if (!Requests.tryLock(blockMutex, exchange.manager.timeoutSeconds())) {
             var failure = new KlatchException(503, "Another thread of the request has locked the session", null);
             exchange.fail(failure);
             throw failure;
@@ -98,7 +98,7 @@ final class LockedBlocks implements SessionLock.Provider {
         try {
             actions.forEach(Runnable::run);
         } finally {
-            turn.unlock();
+            blockMutex.unlock();
         }
     }
 }

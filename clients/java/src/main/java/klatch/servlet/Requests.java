@@ -53,9 +53,9 @@ public final class Requests {
      * Waits until no other thread of the request is in a locked block. The wait has a timeout to prevent a deadlock,
      * because the other thread's block may be waiting for this thread.
      */
-    public static boolean awaitTurn(Lock turn, int seconds) {
+    public static boolean tryLock(Lock mutex, int seconds) {
         try {
-            return turn.tryLock() || turn.tryLock(seconds, TimeUnit.SECONDS);
+            return mutex.tryLock() || mutex.tryLock(seconds, TimeUnit.SECONDS);
         } catch (InterruptedException e) {
             Thread.currentThread().interrupt();
             return false;

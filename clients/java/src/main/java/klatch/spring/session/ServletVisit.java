@@ -41,7 +41,7 @@ final class ServletVisit extends Visit
     private final boolean locksPath;
     final RememberedDevice device;
     /** Held during a locked block, so that the blocks on several threads of this request run one at a time. */
-    private final ReentrantLock turn = new ReentrantLock();
+    private final ReentrantLock blockMutex = new ReentrantLock();
     /**
      * Whether a request on a locked path no longer needs the session's lock, because its handler has finished, or has
      * begun a stream or a download. If a locked block is still running on another thread, the lock is kept until that
@@ -130,7 +130,7 @@ final class ServletVisit extends Visit
             beforeResponse();
         }
         finishing |= hasLock() && Requests.isStreamOrDownload(response);
-        run(() -> own.stored.save(response.getStatus(), finishing && !turn.isLocked()));
+        run(() -> own.stored.save(response.getStatus(), finishing && !blockMutex.isLocked()));
         if (!isCommitted() && !isLostPage() && !own.stored.remote.replaced) {
             run(() -> linkRememberCookie(own));
         }
@@ -217,8 +217,8 @@ final class ServletVisit extends Visit
 
     @Override
     public <T, E extends Throwable> T call(SessionLock.Block<T, E> block) throws E {
-        Assert.state(!closed || turn.isHeldByCurrentThread(), "The request has ended");
-        if (!Requests.awaitTurn(turn, sessions.settings.client().timeoutSeconds)) {
+        Assert.state(!closed || blockMutex.isHeldByCurrentThread(), "The request has ended");
+        if (!Requests.tryLock(blockMutex, sessions.settings.client().timeoutSeconds)) {
             throw fail(new KlatchException(503, "Another thread of the request has locked the session", null));
         }
         try {
@@ -230,17 +230,17 @@ final class ServletVisit extends Visit
                 sendVersion();
             }
         } finally {
-            turn.unlock();
+            blockMutex.unlock();
             unlockIfFinished();
         }
     }
 
     private void unlockIfFinished() {
-        if (finishing && !turn.isHeldByCurrentThread() && turn.tryLock()) {
+        if (finishing && !blockMutex.isHeldByCurrentThread() && blockMutex.tryLock()) {
             try {
                 unlock();
             } finally {
-                turn.unlock();
+                blockMutex.unlock();
             }
         }
     }
