@@ -117,7 +117,7 @@ func TestWatchWithoutSession(t *testing.T) {
 		watch, cancel := n.watch("")
 		defer cancel()
 		expectEnd(watch, t, time.Hour, nil)
-		n.all[0].Sessions.Stop()
+		n.all[0].Sessions.StopWatches()
 		expectEnd(watch, t, 0, ErrClosed)
 		watch, cancel = n.watch("")
 		defer cancel()

@@ -269,7 +269,7 @@ func (n *Node) supervise(wanted context.Context) {
 		if n.config.Application { // the program may never call Err
 			n.logger.Error("the node stopped unexpectedly", zap.Error(n.cause))
 		}
-		n.sessions.Sessions.Stop()
+		n.sessions.Sessions.StopWatches()
 	}
 	n.result = errors.Join(n.result, n.stop())
 	n.stopReports.send(n.result)
@@ -366,7 +366,7 @@ func (n *Node) BeginDrain() {
 	if n.stopping.Load() {
 		return
 	}
-	n.sessions.Sessions.Stop()
+	n.sessions.Sessions.StopWatches()
 	n.setState(proto.Draining)
 	n.cluster.SetState(proto.Draining)
 	n.appCaches.BeginLeave()

@@ -159,3 +159,6 @@ func (p *tracker) setData(data localData) { p.change(func(s *standing) { s.data 
 
 // stopWaiting is called when the node no longer waits for the others before it uses its data.
 func (p *tracker) stopWaiting() { p.change(func(s *standing) { s.data.log.Waiting = false }) }
+
+// forgetLog is called when the data cannot be read, so that no peer waits for this node's log.
+func (p *tracker) forgetLog() { p.change(func(s *standing) { s.data.log = remote.Log{} }) }

@@ -67,9 +67,7 @@ func (s *nodeStore) resume(ctx context.Context) *member {
 		s.setCorrupt(err)
 		return nil
 	} else if err != nil {
-		data := s.progress.get().data
-		data.log = remote.Log{}
-		s.progress.setData(data)
+		s.progress.forgetLog()
 		s.logger.Error("this node cannot use its data", zap.Error(err))
 		return nil
 	}

@@ -93,7 +93,8 @@ upgrade: bin/klatch-older jar bin/applications/java bin/applications/caches ## u
 
 # The driver limits its own parallelism, and bounds each of its waits.
 .PHONY: faults
-faults: $(if $(findstring upgrade,$(PROFILE)),bin/klatch-older) bin/klatch-smalllimits bin/cbserver ## inject faults into real clusters (PROFILE=lifecycle|bootstrap|chaos|matrix|power|replace|soak|scripts|upgrade SEEDS=0-99 ACTIONS=15 ONLY=partition FROM=COMMIT)
+faults: $(if $(findstring upgrade,$(PROFILE)),bin/klatch-older) bin/klatch-smalllimits bin/cbserver
+faults: ## inject faults into real clusters (PROFILE=lifecycle|bootstrap|chaos|matrix|power|replace|soak|scripts|upgrade SEEDS=0-99 ACTIONS=15 ONLY=partition FROM=COMMIT)
 	$(if $(filter-out lifecycle bootstrap chaos matrix power replace soak scripts upgrade,$(subst |, ,$(PROFILE))),$(error PROFILE must be lifecycle, bootstrap, chaos, matrix, power, replace, soak, scripts or upgrade))
 	$(call need,haproxy curl php nft ip fsfreeze mkfs.ext4 $(if $(filter soak,$(PROFILE)),gnuplot))
 	$(GO) build -C test -ldflags "-s -w" -o ../bin/lifecycle-application ./lifecycle/application

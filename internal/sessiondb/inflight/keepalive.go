@@ -24,7 +24,7 @@ func NewKeeper(sessions *table.Sessions) *Keeper { return &Keeper{sessions: sess
 
 // Close ends the watches, and waits for them.
 func (k *Keeper) Close() {
-	k.sessions.Stop()
+	k.sessions.StopWatches()
 	k.watches.Close()
 }
 

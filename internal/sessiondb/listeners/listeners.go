@@ -1,5 +1,6 @@
 // Package listeners delivers the sessions that have ended to the applications' listeners, at least once. See
-// rules/listener.go for how a session gets into their queues.
+// rules/listener.go for how a session gets into their queues. Its claimTimeout says when a claim that was not
+// acknowledged is delivered again.
 package listeners
 
 import (

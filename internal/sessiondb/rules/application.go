@@ -18,7 +18,7 @@ const (
 type Application struct {
 	name    string
 	unnamed bool // it also sees the sessions that have no application
-	tokens  bool // it sees remember tokens in place of sessions; see ../remember.go
+	tokens  bool // it sees remember tokens in place of sessions; see package remember
 }
 
 // NewApplication returns the application with the given name, or ErrInvalid.

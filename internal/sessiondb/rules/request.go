@@ -35,8 +35,8 @@ type Request struct {
 	Wait time.Duration
 	// BeforeWait, if set, is called before the write waits for the lock. Change runs again after the wait.
 	BeforeWait func()
-	// Lease is a client lease token from sessiondb.Manager.AcquireForClient. Leave it zero for a session obtained from a
-	// sessiondb.Lease.
+	// Lease is a client lease token from sessiondb.Manager.AcquireForClient. Leave it zero for a session obtained from
+	// a sessiondb.Lease.
 	Lease proto.Version
 	// Release releases the lease.
 	Release bool

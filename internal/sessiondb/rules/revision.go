@@ -20,7 +20,7 @@ type Revision struct {
 	// Superseded is set if another writer had already replaced this revision by the time the write was confirmed. The
 	// next save must reload first. Superseded revisions are never cached.
 	Superseded bool
-	// LoggedOut is set if the node knew of the session's logout when it read this live record; see ../replay.go.
+	// LoggedOut is set if the node knew of the session's logout when it read this live record; see package replay.
 	LoggedOut bool
 
 	// Recorded is set when a peer announces that it has written a later access time.

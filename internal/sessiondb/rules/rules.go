@@ -46,14 +46,14 @@ type Fetched struct {
 	// Current is false if the records may be stale cache entries. That is good enough for a write, which is a
 	// compare-and-swap, but cannot prove that a request must fail or has nothing to do.
 	Current bool
-	// Starved is set if the request has lost several compare-and-swaps in a row; see starvedAfter in ../write.go.
+	// Starved is set if the request has lost several compare-and-swaps in a row; see table.StarvedAfter.
 	Starved bool
 
 	LeaseLapsed bool         // the holder of the session's lease has failed to renew it
 	NextHolder  proto.Sender // the node that gets the lease if the request releases it
 
 	// The remaining fields are read only for a transition.
-	Epoch        proto.Version // the tenant's current epoch; see ../epochtable.go
+	Epoch        proto.Version // the tenant's current epoch; see ../table/epochs.go
 	Origin       Chain         // for a login, the records of the session from which the request knows its user
 	Taken        Stored        // the record that already has the new ID
 	User         StoredUser    // the record of the user that the session is to have
@@ -67,7 +67,7 @@ type Plan struct {
 	Users    []UserWrite
 	LogsOut  bool // the writes log a user out, so no quota may refuse them
 
-	Reminders []ReminderWrite // not part of the atomic commit; see ../remind.go
+	Reminders []ReminderWrite // not part of the atomic commit; see ../table/remind.go
 
 	Verdict Verdict // on the request's changes
 

@@ -212,7 +212,7 @@ func (a Access) proof(nonce uint64) string {
 }
 
 // Chain is the record of an ID, followed by the records of the IDs that have replaced it, one for each rotation.
-// Usually it is a single live session. See follow in ../table.go.
+// Usually it is a single live session. See table.Sessions.Follow.
 type Chain []Stored
 
 func (c Chain) Last() Stored { return c[len(c)-1] }

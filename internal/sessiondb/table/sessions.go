@@ -43,8 +43,8 @@ type Sessions struct {
 	corrupt  atomic.Uint64 // reads of undecodable records
 	Repeated atomic.Uint64 // logouts that this node has had to repeat; each proves a rollback
 
-	Stopping context.Context    // ends the watches and the long cleanups, so that a shutdown need not wait for them
-	Stop     context.CancelFunc // cancels Stopping
+	Stopping    context.Context    // ends the watches and the long cleanups, so that a shutdown need not wait for them
+	StopWatches context.CancelFunc // cancels Stopping
 
 	records  *record.Engine
 	defaults *rules.Settings // of the default tenant, and of those that this node does not know
@@ -68,7 +68,7 @@ func New(
 	records *record.Engine, defaults *rules.Settings, locks LockObserver, writable func(proto.Key) error,
 ) *Sessions {
 	t := &Sessions{records: records, defaults: defaults, locks: locks, Cleanups: NewPool()}
-	t.Stopping, t.Stop = context.WithCancel(context.Background())
+	t.Stopping, t.StopWatches = context.WithCancel(context.Background())
 	t.expiring = make(chan struct{}, expiryWorkers)
 	t.onDeadline = t.expire
 	t.Deadlines.Limit = records.MaxTimers
@@ -92,7 +92,7 @@ func New(
 
 // Close stops the background work, and writes the pending access times.
 func (t *Sessions) Close() error {
-	t.Stop()
+	t.StopWatches()
 	t.Deadlines.Close()
 	t.Cleanups.Close()
 	t.Epochs.prefetches.Close()
