@@ -5,6 +5,7 @@ package applications
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -44,6 +45,7 @@ func TestGlassFishShop(t *testing.T) {
 			t.Run("FormLogin", func(t *testing.T) { testFormLogin(t, s) })
 			t.Run("RevocationDuringLogin", func(t *testing.T) { testRevocationDuringLogin(t, s) })
 			t.Run("NoPasswordIsStored", func(t *testing.T) { testNoPasswordIsStored(t, s) })
+			t.Run("NoCredentialsAreStored", func(t *testing.T) { testNoCredentialsAreStored(t, s) })
 			t.Run("Cookies", func(t *testing.T) { testGlassFishCookies(t, s) })
 			t.Run("Saves", func(t *testing.T) { testGlassFishSaves(t, s) })
 			t.Run("FailedSaves", func(t *testing.T) { testGlassFishFailedSaves(t, s) })
@@ -62,6 +64,7 @@ func TestGlassFishShop(t *testing.T) {
 		b.at(0).wantBody("POST /do/revoke?"+b.user, "")
 		b.at(1).wantLoginForm()
 		testRevocationDuringLogin(t, s)
+		testNoCredentialsAreStored(t, s)
 	})
 }
 
@@ -143,7 +146,8 @@ func testRevocationDuringLogin(t *testing.T, s *site) {
 	}
 }
 
-func testNoPasswordIsStored(t *testing.T, s *site) {
+// bodiesSent returns what the servers send to the nodes while visit runs.
+func bodiesSent(t *testing.T, s *site, visit func()) string {
 	var mu sync.Mutex
 	var sent []byte
 	s.network.intercept(t, func(w http.ResponseWriter, r *http.Request, node http.Handler) {
@@ -154,14 +158,37 @@ func testNoPasswordIsStored(t *testing.T, s *site) {
 		mu.Unlock()
 		node.ServeHTTP(w, r)
 	})
-	s.member(t)
+	visit()
 
 	mu.Lock()
 	defer mu.Unlock()
+	return string(sent)
+}
+
+func testNoPasswordIsStored(t *testing.T, s *site) {
+	text := bodiesSent(t, s, func() { s.member(t) })
 	const asChars, asString = "\x00s\x00e\x00c\x00r\x00e\x00t", "\x00\x06secret" // in Java's serialization
-	text := string(sent)
 	if !strings.Contains(text, "WebPrincipal") || strings.Contains(text, asChars) || strings.Contains(text, asString) {
 		t.Errorf("the nodes got %q, want the principal without its password", text)
+	}
+}
+
+// The session keeps the request that the login has interrupted.
+func testNoCredentialsAreStored(t *testing.T, s *site) {
+	created := s.browser(t).at(0).wantBody("POST /do/add", "1")
+	id := regexp.MustCompile(`JSESSIONID=(\w+)`).FindStringSubmatch(strings.Join(created.header["Set-Cookie"], "\n"))[1]
+	text := bodiesSent(t, s, func() {
+		request, err := http.NewRequest(http.MethodGet, "http://"+s.servers[1].Address+"/members/do/echo", nil)
+		check(t, err)
+		request.Header.Set("Cookie", "theme=midnight; JSESSIONID="+id)
+		request.Header.Set("Authorization", "Bearer opensesame")
+		response, err := http.DefaultTransport.RoundTrip(request)
+		check(t, err)
+		_, err = io.Copy(io.Discard, response.Body)
+		check(t, errors.Join(err, response.Body.Close()))
+	})
+	if !strings.Contains(text, "midnight") || strings.Contains(text, id) || strings.Contains(text, "opensesame") {
+		t.Errorf("the nodes got %q, want the request without the session's ID %s and the token", text, id)
 	}
 }
 
@@ -187,6 +214,8 @@ func testGlassFishSaves(t *testing.T, s *site) {
 	for i := range 4 {
 		b.at(i%2).wantBody("POST /do/add", fmt.Sprint(i+1))
 	}
+	b.at(0).wantBody("POST /do/keepPool", "")
+	b.at(1).wantBody("GET /do/pool", "true")
 	for _, how := range []string{"async", "restart"} {
 		for _, b := range []browser{b, s.browser(t)} {
 			b.at(0).wantBody("POST /do/"+how+"?"+how, "")
@@ -387,6 +416,10 @@ func TestGlassFishRefused(t *testing.T) {
 		{property("timeout", "soon"), `timeout must be a whole number, not "soon"`},
 		{property("noLockPaths", "*.pdf"), "noLockPaths must be plain prefixes"},
 		{property("sessionAttributeNameFilter", "("), "sessionAttributeNameFilter: Unclosed group"},
+		{property("token", "${token}"), "token has a ${placeholder}"},
+		{webApp{name: "routes", changes: []string{name, "", "</session-manager>",
+			`</session-manager><session-properties><property name="lockPaths" value="/"/></session-properties>`,
+		}}, "unknown property in <session-properties>: lockPaths"},
 		{property("maxSessions", "5"), "unknown property in <manager-properties>: maxSessions"},
 		{webApp{name: "routes", changes: append([]string{name, ""}, atRoot...)}, "a root application needs a name"},
 		{webApp{name: "routes", changes: []string{

@@ -11,6 +11,7 @@ import jakarta.servlet.http.HttpServletResponse;
 import jakarta.servlet.http.HttpSession;
 import java.io.IOException;
 import java.io.Serial;
+import javax.sql.DataSource;
 import klatch.glassfish.UserSessions;
 
 /**
@@ -25,6 +26,7 @@ public class Probes extends HttpServlet {
 
   @Inject private Cart cart;
   @Inject private Instance<Wizard> wizards;
+  @Inject private Instance<Database> databases;
 
   @Override
   protected void service(HttpServletRequest request, HttpServletResponse response)
@@ -61,6 +63,8 @@ public class Probes extends HttpServlet {
         write(response, value);
       }
       case "/stateful" -> session.setAttribute("x", wizards.get());
+      case "/keepPool" -> session.setAttribute("pool", databases.get().pool());
+      case "/pool" -> response.getWriter().print(session.getAttribute("pool") instanceof DataSource);
       case "/restart" -> {
         request.changeSessionId();
         session.invalidate();

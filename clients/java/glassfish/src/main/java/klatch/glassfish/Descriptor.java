@@ -3,16 +3,22 @@ package klatch.glassfish;
 import com.sun.enterprise.deployment.WebBundleDescriptor;
 import java.util.Locale;
 import java.util.Optional;
+import java.util.Set;
 import java.util.regex.Pattern;
 import klatch.manager.ManagerSettings;
 import klatch.manager.SharedManager;
 import org.glassfish.web.deployment.runtime.SessionConfig;
 import org.glassfish.web.deployment.runtime.SessionManager;
+import org.glassfish.web.deployment.runtime.SessionProperties;
 import org.glassfish.web.deployment.runtime.SunWebAppImpl;
 import org.glassfish.web.deployment.runtime.WebProperty;
 
 /** The element session-manager in an application's glassfish-web.xml. */
 final class Descriptor {
+    /** The names that GlassFish reads from session-properties. */
+    private static final Set<String> SESSION_PROPERTIES =
+            Set.of("timeoutseconds", "enablecookies", "enableurlrewriting", "idlengthbytes");
+
     final ManagerSettings settings = new ManagerSettings();
     /** The property "application", or null. */
     String application;
@@ -26,6 +32,17 @@ final class Descriptor {
                 element.getStoreProperties() == null
                         || element.getStoreProperties().sizeWebProperty() == 0,
                 "<store-properties> has no effect. klatch's properties belong in <manager-properties>");
+        SessionProperties misplaced =
+                ((SunWebAppImpl) module.getSunDescriptor()).getSessionConfig().getSessionProperties();
+        if (misplaced != null) {
+            for (WebProperty property : misplaced.getWebProperty()) {
+                String name = String.valueOf(property.getAttributeValue(WebProperty.NAME));
+                ManagerSettings.require(
+                        SESSION_PROPERTIES.contains(name.toLowerCase(Locale.ROOT)),
+                        "unknown property in <session-properties>: " + name
+                                + ". klatch's properties belong in <manager-properties>");
+            }
+        }
         if (element.getManagerProperties() != null) {
             for (WebProperty property : element.getManagerProperties().getWebProperty()) {
                 set(property.getAttributeValue(WebProperty.NAME), property.getAttributeValue(WebProperty.VALUE));
@@ -49,6 +66,9 @@ final class Descriptor {
 
     /** Like GlassFish, it ignores the case of the name. */
     private void set(String name, String value) {
+        ManagerSettings.require(
+                !String.valueOf(value).contains("${"),
+                name + " has a ${placeholder}, which GlassFish does not replace");
         switch (String.valueOf(name).toLowerCase(Locale.ROOT)) {
             case "nodes" -> settings.client.nodes = value;
             case "token" -> settings.client.token = value;
@@ -64,7 +84,9 @@ final class Descriptor {
             case "cachesize" -> settings.cacheSize = number(name, value);
             case "application" -> application = ManagerSettings.stripToNull(value);
             case "sessionattributenamefilter" -> storedNames = SharedManager.compile(name, value);
-            default -> throw new IllegalArgumentException("unknown property in <manager-properties>: " + name);
+            default ->
+                throw new IllegalArgumentException("unknown property in <manager-properties>: " + name
+                        + ". If it is for GlassFish's own manager, remove it");
         }
     }
 

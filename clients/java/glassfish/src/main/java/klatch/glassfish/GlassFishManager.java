@@ -41,6 +41,10 @@ final class GlassFishManager extends SharedManager {
         return contextPath().isEmpty() ? "/" : contextPath();
     }
 
+    Credentials credentials() {
+        return new Credentials(module.getSessionCookieName());
+    }
+
     @Override
     protected ContainerSession wrap(SharedSession session) {
         return new KlatchSession(this, session);
@@ -139,6 +143,6 @@ final class GlassFishManager extends SharedManager {
 
     @Override
     protected Object storedFormOf(Object object) throws IOException {
-        return StoredForms.of(object, module.getWebBundleDescriptor().getApplication());
+        return StoredForms.of(object, module.getWebBundleDescriptor().getApplication(), credentials());
     }
 }

@@ -25,7 +25,7 @@ record InterruptedRequest(
         byte[] body)
         implements Serializable {
 
-    static InterruptedRequest of(SavedRequest saved) {
+    static InterruptedRequest of(SavedRequest saved, Credentials credentials) {
         Map<String, List<String>> headers = new HashMap<>();
         saved.getHeaderNames().forEachRemaining(name -> headers.put(name, listOf(saved.getHeaderValues(name))));
         ByteChunk body = saved.getBody();
@@ -33,8 +33,8 @@ record InterruptedRequest(
                 saved.getMethod(),
                 saved.getRequestURI(),
                 saved.getQueryString(),
-                headers,
-                listOf(saved.getCookies()),
+                credentials.removeFrom(headers),
+                new ArrayList<>(credentials.removeFrom(listOf(saved.getCookies()))),
                 listOf(saved.getLocales()),
                 saved.getContentType(),
                 saved.getContentLenght(),

@@ -220,7 +220,8 @@ final class KlatchSession extends StandardSession implements ContainerSession {
     @Override
     public void setNote(String name, Object value) {
         switch (name) {
-            case Constants.FORM_REQUEST_NOTE -> shared.setNote(name, InterruptedRequest.of((SavedRequest) value));
+            case Constants.FORM_REQUEST_NOTE ->
+                shared.setNote(name, InterruptedRequest.of((SavedRequest) value, klatch.credentials()));
             case Constants.FORM_PRINCIPAL_NOTE -> beginLogin(value);
             default -> super.setNote(name, value);
         }

@@ -3,12 +3,16 @@ package klatch.glassfish;
 import com.sun.enterprise.container.common.spi.util.IndirectlySerializable;
 import com.sun.enterprise.deployment.Application;
 import com.sun.enterprise.security.ee.web.integration.WebPrincipal;
+import jakarta.resource.spi.ManagedConnectionFactory;
 import java.io.IOException;
 import java.io.InputStream;
+import java.io.NotSerializableException;
 import java.io.ObjectInputStream;
 import java.io.ObjectStreamClass;
 import java.lang.reflect.Proxy;
+import javax.sql.DataSource;
 import org.glassfish.security.common.UserNameAndPassword;
+import org.glassfish.soteria.servlet.RequestData;
 
 /** Replaces those of GlassFish's objects that cannot be serialized as they are, or must not be. */
 final class StoredForms {
@@ -23,18 +27,24 @@ final class StoredForms {
      * Returns what to serialize in place of an object. GlassFish's principals have the user's password, which must not
      * reach the store.
      */
-    static Object of(Object object, Application application) throws IOException {
+    static Object of(Object object, Application application, Credentials credentials) throws IOException {
         return switch (object) {
             case WebPrincipal user
             when user.getPassword() != null ->
                 new WebPrincipal(user.getName(), (char[]) null, user.getSecurityContext());
             case UserNameAndPassword user when user.getPassword() != null -> new UserNameAndPassword(user.getName());
             case IndirectlySerializable reference -> BeanReference.of(reference, application);
+            case DataSource pool when DataSourceReference.isPool(pool) -> DataSourceReference.of(pool);
+            case ManagedConnectionFactory factory ->
+                throw new NotSerializableException(
+                        "a connection factory of " + factory.getClass().getName()
+                                + ", which has credentials. Inject it into an @ApplicationScoped bean instead");
+            case RequestData saved -> credentials.removeFrom(saved);
             default -> object;
         };
     }
 
-    /** Finds the application's classes, and restores the references to enterprise beans. */
+    /** Finds the application's classes, and restores the references to enterprise beans and data sources. */
     static final class Input extends ObjectInputStream {
         private final ClassLoader loader;
         private final Application application;
@@ -67,7 +77,11 @@ final class StoredForms {
 
         @Override
         protected Object resolveObject(Object object) throws IOException {
-            return object instanceof BeanReference reference ? reference.resolve(application) : object;
+            return switch (object) {
+                case BeanReference reference -> reference.resolve(application);
+                case DataSourceReference reference -> reference.resolve();
+                default -> object;
+            };
         }
     }
 }
