@@ -51,7 +51,7 @@ record Credentials(String sessionCookie) {
                             switch (field.get(saved)) {
                                 case Cookie[] cookies ->
                                     removeFrom(Arrays.asList(cookies)).toArray(Cookie[]::new);
-                                case Map<?, ?> map
+                                case Map<?, ?> _
                                 when "headers".equals(field.getName()) -> removeFrom(saved.getHeaders());
                                 case null, default -> field.get(saved);
                             });
