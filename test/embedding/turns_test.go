@@ -110,7 +110,7 @@ func TestTurnsKeepOverlappingPostsApart(t *testing.T) {
 					}
 				}
 				check("unknown", row.unknown)
-				together(36, func(int) int { // other visitors, who reach each node at least 16 times
+				together(60, func(int) int { // other visitors, enough for 16 waits on each node in any order
 					b := s.newShopper()
 					together(min(row.count, 3), func(i int) int { return row.request(b, path, i) })
 					return 0
