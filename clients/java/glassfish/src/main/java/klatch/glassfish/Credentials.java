@@ -46,15 +46,13 @@ record Credentials(String sessionCookie) {
             for (Field field : RequestData.class.getDeclaredFields()) {
                 if (!Modifier.isStatic(field.getModifiers())) {
                     field.setAccessible(true);
-                    field.set(
-                            copy,
-                            switch (field.get(saved)) {
-                                case Cookie[] cookies ->
-                                    removeFrom(Arrays.asList(cookies)).toArray(Cookie[]::new);
-                                case Map<?, ?> _
-                                when "headers".equals(field.getName()) -> removeFrom(saved.getHeaders());
-                                case null, default -> field.get(saved);
-                            });
+                    Object value = field.get(saved);
+                    if (value instanceof Cookie[] cookies) {
+                        value = removeFrom(Arrays.asList(cookies)).toArray(Cookie[]::new);
+                    } else if (value != null && "headers".equals(field.getName())) {
+                        value = removeFrom(saved.getHeaders());
+                    }
+                    field.set(copy, value);
                 }
             }
         } catch (ReflectiveOperationException e) {
