@@ -91,7 +91,7 @@ module: ## rename the Go module before you publish it (RELEASING.md): make modul
 	@export PATH=/usr/local/bin:/usr/bin:/bin; grep -rlI klatch . --exclude-dir={.git,bin,klatch-data,node_modules,target} | NEW='$(PATH)' DIRECTORIES="$$(ls -d */ | tr -d / | paste -sd '|' -)" xargs perl -pi -e ' \
 		s{(?<![\w./-])klatch(?=/($$ENV{DIRECTORIES})\b)}{$$ENV{NEW}}g; \
 		s{^(import |module |require |replace )?(\s*"?)klatch(?="?$$| v0| =>)}{$$1$$2$$ENV{NEW}}; \
-		s{^\t(?!return )(\w+) "klatch"$$}{\t$$1 "$$ENV{NEW}"}; \
+		s{^\t(?!return )(\w+|\.) "klatch"$$}{\t$$1 "$$ENV{NEW}"}; \
 		s{^go mod edit -require=klatch@v0.*}{go get $$ENV{NEW}}; \
 		s{^- The Go module has no public path yet.*\n}{}; \
 		s{^klatch has no public module path yet.*}{Create a module and start the program:}'
