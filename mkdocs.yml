@@ -109,7 +109,6 @@ nav:
       - reference/logins.md
       - reference/settings.md
       - reference/http-api.md
-      - reference/writing-a-client.md
       - reference/benchmarks.md
       - reference/platforms.md
   - Project:

@@ -290,7 +290,7 @@ paths:
       summary: Open a WebSocket that carries calls of this API
       description: >-
         A WebSocket handshake (RFC 6455) with the subprotocol `klatch.v1`. Each message is a request or a response: a
-        `MessageHead` on one line, followed by the body. See docs/reference/writing-a-client.md.
+        `MessageHead` on one line, followed by the body. See docs/contributing/clients.md.
       responses:
         "101":
           description: The socket is open. The schema describes the first line of each message.

@@ -6,7 +6,7 @@
 //	{"id":1,"status":200,"headers":{"Content-Type":"application/json"}}
 //
 // The message {"id":1,"cancel":true} cancels the request's context. Every request gets exactly one response, so a
-// client knows how far behind the node is. docs/reference/writing-a-client.md specifies the protocol.
+// client knows how far behind the node is. docs/contributing/clients.md specifies the protocol.
 package socket
 
 import (

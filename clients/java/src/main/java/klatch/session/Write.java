@@ -114,7 +114,7 @@ public class Write {
         return call.header("Klatch-Lock", lockToken).after(after);
     }
 
-    /** Sets the fields that docs/reference/writing-a-client.md has under "Following a framework's rules". */
+    /** Sets the fields that docs/contributing/clients.md has under "Following a framework's rules". */
     private void addIdentity(Credentials credentials) {
         if (hasNewKey()) {
             fields.put("secret", key.secret());
