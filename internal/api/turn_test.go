@@ -180,23 +180,27 @@ func TestExemptRouteNeitherWaitsNorBlocksButIsValidated(t *testing.T) {
 }
 
 func TestWhichGetsBecomeLinks(t *testing.T) {
+	const shopping = `{"cart":[],"views":1}`
 	r := newRig(t)
 	for i, c := range []struct {
-		change         string
+		before, change string
 		status, clicks int
 		want           string
 	}{
-		{`"cart":[1]`, 303, 1, "at=n1"},
-		{`"cart":[1]`, 200, 2, "at=n1"},
-		{`"cart":[1]`, 200, 1, ""},
-		{`"views":2`, 200, 2, ""},
-		{`"next":"/cart","flash":"Log in.","csrf":"a"`, 302, 1, ""},
+		{shopping, `"cart":[1]`, 303, 1, "at=n1"},
+		{shopping, `"cart":[1]`, 200, 1, ""},
+		{shopping, `"cart":[1]`, 200, 2, "at=n1"},
+		// Now that two pages have collided over the cart, a route that updates it need not collide itself.
+		{shopping, `"cart":[1]`, 200, 1, "at=n1"},
+		{`{"views":1}`, `"cart":[]`, 200, 1, ""},
+		{shopping, `"views":2`, 200, 2, ""},
+		{shopping, `"next":"/cart","flash":"Log in.","csrf":"a"`, 302, 1, ""},
 	} {
-		cookie := r.start(`{"cart":[],"views":1}`)
+		cookie := r.start(c.before)
 		link := func(id int) string { return fmt.Sprintf("%s: none %d GET /shop?%c", turnHeader, id, 'a'+i) }
 		read := r.expectTurn(r.expect(200, "GET", current, "", cookie, link(0)), "")
 		body := read.naming(`"attributes":{`+c.change+`}`, fmt.Sprintf(
-			`,"attributes":{"cart":[],"views":1},"read":["cart","views"],"method":"GET","status":%d`, c.status))
+			`,"attributes":%s,"read":["cart","views"],"method":"GET","status":%d`, c.before, c.status))
 		for id := range c.clicks {
 			r.expect(200, "POST", save, body, cookie, link(id))
 		}

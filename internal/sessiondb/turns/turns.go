@@ -107,18 +107,20 @@ func (a *Action) InTurn() bool { return !a.IsLink() && a.db.Turns.Expects(a.turn
 func (a *Action) Saved(s *sessiondb.Session, response rules.Response, last bool) {
 	result := s.LastSave()
 	real := result.Real
+	var collided actions.Attributes
 	if a.IsLink() && result.Collision != nil { // its change may have been dropped
+		collided = actions.AttributesOf(*result.Collision)
 		real.Names = append(slices.Clip(real.Names), *result.Collision)
 		real.Reads.Names = append(slices.Clip(real.Reads.Names), *result.Collision)
 	}
-	if len(real.Names) > 0 && (!a.IsLink() || a.Ticket() != "" || ShowsLink(s, response)) {
+	if len(real.Names) > 0 {
 		use := actions.Use{Reads: actions.WholeSession, Writes: actions.AttributesOf(real.Names...)}
 		if reads := real.Reads; !reads.Listed && !reads.All && !reads.Unknown {
 			use.Reads = actions.AttributesOf(reads.Names...)
 		}
 		a.db.Turns.Changed(a.turn, actions.Change{
 			Pattern: response.Path, Use: use, Version: s.Version(), Again: real.Again, Last: last,
-			Redirects: redirects(s, response), Collides: result.Collision != nil,
+			Redirects: redirects(s, response), Updated: actions.AttributesOf(real.Updated...), Collided: collided,
 		})
 	}
 	if last {
