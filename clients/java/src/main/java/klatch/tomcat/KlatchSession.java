@@ -5,12 +5,15 @@ import java.security.Principal;
 import java.util.Set;
 import java.util.concurrent.atomic.AtomicReference;
 import klatch.manager.ContainerSession;
+import klatch.manager.CredentialFilter;
 import klatch.manager.Exchange;
 import klatch.manager.SharedSession;
 import org.apache.catalina.Manager;
 import org.apache.catalina.authenticator.Constants;
+import org.apache.catalina.authenticator.SavedRequest;
 import org.apache.catalina.session.StandardSession;
 import org.apache.catalina.session.StandardSessionFacade;
+import org.apache.catalina.util.SessionConfig;
 
 /** Tomcat's object for a {@link SharedSession}. */
 @SuppressWarnings("serial") // only its attributes are serialized
@@ -205,6 +208,10 @@ final class KlatchSession extends StandardSession implements ContainerSession {
             // the cookie.
             shared.setNote(name, klatch.shared.keyOf((String) value).id());
         } else if (isStored(name)) {
+            if (value instanceof SavedRequest saved) {
+                String cookie = SessionConfig.getSessionCookieName(klatch.getContext());
+                SavedRequests.removeCredentials(saved, new CredentialFilter(cookie));
+            }
             shared.setNote(name, value);
         } else {
             super.setNote(name, value);

@@ -6,6 +6,7 @@ import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.sun.net.httpserver.HttpServer;
+import jakarta.servlet.http.Cookie;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpSession;
 import jakarta.servlet.http.HttpSessionBindingEvent;
@@ -13,7 +14,10 @@ import jakarta.servlet.http.HttpSessionBindingListener;
 import java.io.IOException;
 import java.io.Serializable;
 import java.net.InetSocketAddress;
+import java.util.Arrays;
+import java.util.Collections;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicReference;
 import klatch.client.Client;
@@ -49,6 +53,28 @@ class LifecycleTest extends ClusterFixture {
         assertEquals(
                 "GET /login null",
                 browser.send("GET", b.url + "/private", print).body());
+    }
+
+    @Test
+    void formLoginStoresNoCredentials() throws Exception {
+        Server.Handler print = (request, response) -> response.getWriter()
+                .print(Collections.list(request.getHeaders("Cookie")) + " "
+                        + Arrays.stream(request.getCookies())
+                                .map(Cookie::getName)
+                                .toList() + " "
+                        + request.getHeader("Authorization") + " " + request.getHeader("Tab"));
+        browser.set(a, "x", 1);
+        String secret = browser.cookies.get("JSESSIONID").substring(0, 32);
+        browser.cookies.put("theme", "midnight");
+        browser.headers.putAll(Map.of("Authorization", "Bearer opensesame", "Tab", "first"));
+        browser.send("GET", a.url + "/private", print);
+        browser.headers.clear();
+        browser.send("POST", b.url + "/j_security_check?j_username=ann&j_password=secret", print);
+
+        // The other server has the request from the store.
+        String resumed = browser.send("GET", b.url + "/private", print).body();
+        assertTrue(resumed.contains("theme=midnight") && resumed.endsWith(" null first"), resumed);
+        assertFalse(resumed.contains(secret) || resumed.matches(".*JSESSIONID[,\\]].*"), resumed);
     }
 
     @ParameterizedTest

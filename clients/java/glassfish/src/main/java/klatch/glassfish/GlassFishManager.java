@@ -13,6 +13,7 @@ import java.util.Map;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
 import klatch.manager.ContainerSession;
+import klatch.manager.CredentialFilter;
 import klatch.manager.SharedManager;
 import klatch.manager.SharedSession;
 import org.apache.catalina.Session;
@@ -41,8 +42,8 @@ final class GlassFishManager extends SharedManager {
         return contextPath().isEmpty() ? "/" : contextPath();
     }
 
-    Credentials credentials() {
-        return new Credentials(module.getSessionCookieName());
+    CredentialFilter credentials() {
+        return new CredentialFilter(module.getSessionCookieName());
     }
 
     @Override

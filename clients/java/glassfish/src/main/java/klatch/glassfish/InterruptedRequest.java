@@ -9,6 +9,7 @@ import java.util.Iterator;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import klatch.manager.CredentialFilter;
 import org.apache.catalina.authenticator.SavedRequest;
 import org.glassfish.grizzly.http.util.ByteChunk;
 
@@ -25,7 +26,7 @@ record InterruptedRequest(
         byte[] body)
         implements Serializable {
 
-    static InterruptedRequest of(SavedRequest saved, Credentials credentials) {
+    static InterruptedRequest of(SavedRequest saved, CredentialFilter credentials) {
         Map<String, List<String>> headers = new HashMap<>();
         saved.getHeaderNames().forEachRemaining(name -> headers.put(name, listOf(saved.getHeaderValues(name))));
         ByteChunk body = saved.getBody();

@@ -4,13 +4,18 @@ import com.sun.enterprise.container.common.spi.util.IndirectlySerializable;
 import com.sun.enterprise.deployment.Application;
 import com.sun.enterprise.security.ee.web.integration.WebPrincipal;
 import jakarta.resource.spi.ManagedConnectionFactory;
+import jakarta.servlet.http.Cookie;
 import java.io.IOException;
 import java.io.InputStream;
 import java.io.NotSerializableException;
 import java.io.ObjectInputStream;
 import java.io.ObjectStreamClass;
+import java.lang.reflect.Field;
+import java.lang.reflect.Modifier;
 import java.lang.reflect.Proxy;
+import java.util.Arrays;
 import javax.sql.DataSource;
+import klatch.manager.CredentialFilter;
 import org.glassfish.security.common.UserNameAndPassword;
 import org.glassfish.soteria.servlet.RequestData;
 
@@ -27,7 +32,7 @@ final class StoredForms {
      * Returns what to serialize in place of an object. GlassFish's principals have the user's password, which must not
      * reach the store.
      */
-    static Object of(Object object, Application application, Credentials credentials) throws IOException {
+    static Object of(Object object, Application application, CredentialFilter credentials) throws IOException {
         return switch (object) {
             case WebPrincipal user
             when user.getPassword() != null ->
@@ -39,9 +44,32 @@ final class StoredForms {
                 throw new NotSerializableException(
                         "a connection factory of " + factory.getClass().getName()
                                 + ", which has credentials. Inject it into an @ApplicationScoped bean instead");
-            case RequestData saved -> credentials.removeFrom(saved);
+            case RequestData saved -> withoutCredentials(saved, credentials);
             default -> object;
         };
+    }
+
+    /** Copies the request that Jakarta Security has saved. */
+    @SuppressWarnings("PMD.AvoidAccessibilityAlteration") // see docs/contributing/private-details.md
+    private static RequestData withoutCredentials(RequestData saved, CredentialFilter filter) throws IOException {
+        var copy = new RequestData();
+        try {
+            for (Field field : RequestData.class.getDeclaredFields()) {
+                if (!Modifier.isStatic(field.getModifiers())) {
+                    field.setAccessible(true);
+                    Object value = field.get(saved);
+                    if (value instanceof Cookie[] cookies) {
+                        value = filter.removeFrom(Arrays.asList(cookies)).toArray(Cookie[]::new);
+                    } else if (value != null && "headers".equals(field.getName())) {
+                        value = filter.removeFrom(saved.getHeaders());
+                    }
+                    field.set(copy, value);
+                }
+            }
+        } catch (ReflectiveOperationException e) {
+            throw new IOException("klatch cannot store the request that a login has interrupted", e);
+        }
+        return copy;
     }
 
     /** Finds the application's classes, and restores the references to enterprise beans and data sources. */
