@@ -78,9 +78,11 @@ release: ## build archives and packages for Linux, macOS, pip, npm and Maven in 
 # The profile is not named default.pgo, because every build and test of the binary would then recompile all
 # dependencies.
 .PHONY: profile
-profile: build ## record cmd/klatch/release.pgo, the CPU profile for profile-guided optimization
-	$(call need,nginx wrk curl)
-	dir=$$(mktemp -d) && $(GOENV) test/bench/run.sh Speed -profiles $$dir && \
+profile: build jar bin/applications/caches ## record cmd/klatch/release.pgo, the CPU profile for profile-guided optimization
+	$(call need,nginx wrk curl apache2 redis-server bin/alternatives/python,ALL=1)
+	dir=$$(mktemp -d) && record() { $(GOENV) test/bench/run.sh "$$@" -profiles $$dir; } && \
+		record Express -benchtime 9x -warm-up 5s && record RealPage -benchtime 3x -warm-up 10s && \
+		record Calls -benchtime 3x -warm-up 10s -nodes 3 -value-sizes 1000 && record Speed/hits -benchtime 3x && \
 		go tool pprof -proto $$dir/*.pprof > cmd/klatch/release.pgo && rm -r $$dir
 
 # The PATH argument shadows the shell's PATH. All text files are searched, since comments and docs mention import paths.

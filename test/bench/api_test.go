@@ -39,7 +39,6 @@ func benchmarkAPI(b *testing.B) {
 		})
 		proofs := createSessions(b, cluster[0], count)
 		contenders = append(contenders, contender{build.name, pids(cluster), func(b *testing.B, load string) sample {
-			defer startProfile(b, build, cluster[0])()
 			return callSessions(b, cluster[0].API, load, count, proofs...)
 		}})
 	}

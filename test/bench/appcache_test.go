@@ -27,15 +27,12 @@ var writtenValues = flag.Int("values", 100_000, "`number` of written values in C
 func BenchmarkCacheWrites(b *testing.B) {
 	const keys, size, maxClients = 10_000, 1000, 32
 	var contenders []contender
-	add := func(build build, cluster testcluster.Cluster, pids []int, write func(call string, client, key int) error) {
-		contenders = append(contenders, contender{build.name, pids, func(b *testing.B, load string) sample {
+	add := func(name string, pids []int, write func(call string, client, key int) error) {
+		contenders = append(contenders, contender{name, pids, func(b *testing.B, load string) sample {
 			var call string
 			var clients int
 			_, err := fmt.Sscan(strings.Replace(load, "-", " ", 1), &call, &clients)
 			check(b, err)
-			for _, n := range cluster {
-				defer startProfile(b, build, n)()
-			}
 			return generate(b, loadgen.Workload{Clients: clients, Duration: turnTime}, func(client, n int) error {
 				if clients == 1 {
 					client = n % *nodes % maxClients
@@ -58,7 +55,7 @@ func BenchmarkCacheWrites(b *testing.B) {
 			return nil
 		})
 		clients := cacheclient.NewGroup(b, cluster, maxClients)
-		add(build, cluster, pids(cluster), func(call string, client, key int) error {
+		add(build.name, pids(cluster), func(call string, client, key int) error {
 			value := cacheclient.Values{First: key, Count: 1, Size: randomSize()}
 			if call == "set" {
 				return clients[client].Set(value)
@@ -73,7 +70,7 @@ func BenchmarkCacheWrites(b *testing.B) {
 		defer conn.Close()
 		conns = append(conns, conn)
 	}
-	add(build{name: "Redis"}, nil, []int{server.PID()}, func(call string, client, key int) (err error) {
+	add("Redis", []int{server.PID()}, func(call string, client, key int) (err error) {
 		if call == "set" {
 			_, err = conns[client].Do("SET", key, make([]byte, randomSize()), "EX", 3600)
 		} else {

@@ -3,6 +3,7 @@
 package bench
 
 import (
+	"cmp"
 	"flag"
 	"testing"
 
@@ -55,13 +56,18 @@ func startCluster(
 	if store == embedded {
 		url = cluster.InitEmbedded()
 	}
+	var programs []string
 	for _, n := range cluster {
 		n.Start(append(configure(n), "--store", url)...)
+		programs = append(programs, cmp.Or(n.Program, "klatch"))
 		n.Program = "" // WaitThreeVoters needs the CLI
 	}
 	cluster.WaitHealthy()
 	if store == embedded && size > 1 {
 		cluster.WaitThreeVoters()
+	}
+	for i, n := range cluster {
+		recordProfiles(b, n, programs[i])
 	}
 	return cluster
 }

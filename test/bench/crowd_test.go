@@ -107,7 +107,7 @@ func (c *crowd) visit(client, node, user int) error {
 }
 
 // logins logs anonymous visitors in on the first node for one turn, as users whom it has not cached.
-func (c *crowd) logins(b *testing.B, build build) sample {
+func (c *crowd) logins(b *testing.B) sample {
 	const visitors = 2000
 	added := make([]string, visitors-len(c.anonymous))
 	generate(b, loadgen.Workload{Clients: clients, Total: len(added)}, func(client, n int) error {
@@ -115,7 +115,6 @@ func (c *crowd) logins(b *testing.B, build build) sample {
 	})
 	c.anonymous = append(c.anonymous, added...)
 	turn := loadgen.Workload{Clients: clients, Total: visitors, Duration: turnTime}
-	defer startProfile(b, build, c.cluster[0])()
 	got := generate(b, turn, func(client, n int) error {
 		cookie := c.anonymous[n]
 		c.anonymous[n] = ""

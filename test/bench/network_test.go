@@ -75,7 +75,7 @@ func (start remoteStore) throughput(b *testing.B) {
 		c := start.startCrowd(b, build, 1, 1000)
 		contenders = append(contenders, contender{build.name, pids(c.cluster), func(b *testing.B, load string) sample {
 			if load == "logins" {
-				return c.logins(b, build)
+				return c.logins(b)
 			}
 			return generate(b, loadgen.Workload{Clients: clients, Duration: turnTime}, func(client, _ int) error {
 				if load == "writes" {

@@ -4,7 +4,6 @@ package bench
 
 import (
 	"crypto/rand"
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -15,8 +14,6 @@ import (
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"
 )
-
-var profiles = flag.String("profiles", "", "absolute `directory` for CPU profiles of Speed, CacheWrites and Network")
 
 // BenchmarkSpeed measures cache hits against nginx, and session reads and saves through the HTTP API. In a cluster, the
 // first node takes the load, and the CPU time is that of all nodes.
@@ -69,7 +66,6 @@ func benchmarkHits(b *testing.B) {
 			return []string{"--origin", "http://" + origin}
 		})
 		contenders = append(contenders, contender{build.name, pids(cluster), func(b *testing.B, object string) sample {
-			defer startProfile(b, build, cluster[0])()
 			return hits(b, cluster[0].Proxy, object)
 		}})
 	}
@@ -87,15 +83,4 @@ func runWrk(b *testing.B, command string, args ...string) (got sample) {
 		b.Fatalf("wrk printed %s, want requests without errors", output)
 	}
 	return got
-}
-
-// startProfile records a node's CPU profile for one turn, if -profiles is set.
-func startProfile(b *testing.B, build build, n *testcluster.Node) (wait func()) {
-	if *profiles == "" {
-		return func() {}
-	}
-	file := fmt.Sprintf("%s/%s-%s-%s.pprof", *profiles, build.name, filepath.Base(b.Name()), rand.Text())
-	url := fmt.Sprintf("http://%s/debug/pprof/profile?seconds=%.0f", n.Admin, turnTime.Seconds())
-	curl := testcluster.Start(b, exec.Command("curl", "-fsS", "-o", file, url))
-	return func() { check(b, curl.Wait()) }
 }
