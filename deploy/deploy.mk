@@ -76,14 +76,14 @@ release: ## build archives and packages for Linux, macOS, pip, npm and Maven in 
 	$(GOENV) PGO=$(or $(PGO),cmd/klatch/release.pgo) deploy/package/release.sh bin/release $(or $(PLATFORMS),$(ALL_PLATFORMS))
 
 # The profile is not named default.pgo, because every build and test of the binary would then recompile all
-# dependencies.
+# dependencies. With the binary as an argument, pprof omits its absolute path.
 .PHONY: profile
 profile: build jar bin/applications/caches ## record cmd/klatch/release.pgo, the CPU profile for profile-guided optimization
 	$(call need,nginx wrk curl apache2 redis-server bin/alternatives/python,ALL=1)
 	dir=$$(mktemp -d) && record() { $(GOENV) test/bench/run.sh "$$@" -profiles $$dir; } && \
 		record Express -benchtime 9x -warm-up 5s && record RealPage -benchtime 3x -warm-up 10s && \
 		record Calls -benchtime 3x -warm-up 10s -nodes 3 -value-sizes 1000 && record Speed/hits -benchtime 3x && \
-		go tool pprof -proto $$dir/*.pprof > cmd/klatch/release.pgo && rm -r $$dir
+		go tool pprof -proto bin/klatch $$dir/*.pprof > cmd/klatch/release.pgo && rm -r $$dir
 
 # The PATH argument shadows the shell's PATH. All text files are searched, since comments and docs mention import paths.
 .PHONY: module
