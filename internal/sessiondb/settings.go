@@ -65,7 +65,7 @@ func (s *Settings) Table() []setting.Setting {
 				"merge (it may win or be dropped) or strict (it fails)"},
 		{Key: "session.turns", Default: "on", PerTenant: true,
 			Value: setting.Choice(&s.NoTurns, map[string]bool{"on": false, "off": true}),
-			Help: "`mode` for the actions of one session, such as POSTs: " +
+			Help: "`mode` for the POSTs of one session: " +
 				"on (they take turns) or off (they overlap, and one of two that conflict fails)"},
 		{Key: "session.no-wait", PerTenant: true,
 			Value: setting.Phrases(&s.NoWait, "up to 100 routes, such as POST /poll,/rooms/:id/events",

@@ -18,7 +18,7 @@ func (k Locker) inSync() bool {
 	return k.Records.InSync(k.Records.Now())
 }
 
-// requestViaStore requests a lease from its holder through the store. After a CAS conflict, the caller retries later.
+// requestViaStore requests a lease from its holder through the store. If that fails, the caller retries later.
 func (k Locker) requestViaStore(ctx context.Context, key proto.Key) {
 	entry, err := k.Sessions.Read(ctx, key, record.Latest)
 	if err != nil {

@@ -82,7 +82,7 @@
 //   - Early, and another user's, or the first session is locked or has another new ID. 409, unless the guest had no
 //     values.
 //
-// Where the application asks for the new secret, a guest's second login is always a separate session. If it is late,
+// Where the application requests the new secret, a guest's second login is always a separate session. If it is late,
 // names the same user and has the same effect as the first, the two sessions are twins. A request's first read or lock
 // then moves the guest's values to the session of its cookie, unless either session is locked or has been changed. The
 // requests that have read the other session can no longer save.

@@ -2,7 +2,7 @@ package rules
 
 import "klatch/proto"
 
-// This file holds the rule for a double click on a login that asks for a new ID itself, as Django's and Java's do.
+// This file holds the rule for a double click on a login that requests a new ID itself, as Django's and Java's do.
 //
 // Ann, a guest with a voucher, clicks "Log in" twice. The second login is late, so it starts an empty session, and her
 // browser may keep either cookie. A copy would turn one voucher into two. Nor may both cookies name one session, as
@@ -47,7 +47,7 @@ func (r Rules) twinOf(old Chain, t *Transition, next *proto.Session, made edit) 
 func (r *Revision) HasTwin() bool { return r.IsLive() && r.Twin != nil && r.Twin.Own == r.Changed }
 
 // TakeFromTwin returns the plan that moves the guest's values from twin, which may be zero, to own. If it is too late
-// for that, own only forgets its twin. nonce is a new Nonce for twin.
+// for that, own only loses its twin. nonce is a new Nonce for twin.
 func (r Common) TakeFromTwin(own, twin Stored, nonce uint64) Plan {
 	if !own.Value.HasTwin() {
 		return Plan{Unchanged: own}

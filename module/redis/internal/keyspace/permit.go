@@ -12,8 +12,8 @@ import (
 	"klatch/proto"
 )
 
-// A node that keeps losing the race for some keys announces that they are contended. For a while, all nodes then ask
-// one of them, the tenant's arbiter, for a permit before they write those keys. Commits remain conditional, so a
+// A node that keeps losing the race for some keys announces that they are contended. For a while, all nodes then
+// request a permit from the tenant's arbiter, a node, before they write those keys. Commits remain conditional, so a
 // permit that is lost, late or granted twice costs only a conflict. Unlike a place in the write queue of a user's
 // record, a permit covers many keys at once, and lasts as long as a slow script.
 
@@ -75,14 +75,14 @@ func (ps *permits) mark(_ context.Context, keys []proto.Key) (struct{}, error) {
 }
 
 // begin handles beginPermitMethod. It returns when the earlier permits on the same keys have ended. Behind a slow
-// write, it refuses the permit before the caller gives up, and the caller asks again.
+// write, it refuses the permit before the caller gives up, and the caller tries again.
 func (ps *permits) begin(ctx context.Context, p permit) (granted bool, err error) {
 	p.ended = make(chan struct{})
 	ps.mu.Lock()
 	earlier := slices.Clone(ps.queue)
 	ps.queue = append(ps.queue, p)
 	ps.mu.Unlock()
-	defer time.AfterFunc(maxPermit+p.Extra, func() { _, _ = ps.end(ctx, p.ID) })
+	defer time.AfterFunc(maxPermit+p.Extra, func() { _, _ = ps.end(ctx, p.ID) }) // never fails
 	timeout := time.After(maxPermit * 3 / 4)
 	for _, other := range earlier {
 		if !slices.ContainsFunc(other.Keys, func(key proto.Key) bool { return slices.Contains(p.Keys, key) }) {
@@ -123,7 +123,7 @@ func (m *Manager) announce(keys []proto.Key) {
 	if len(m.permits.contended(keys...)) == len(keys) {
 		return
 	}
-	_, _ = m.permits.mark(m.life, keys)
+	_, _ = m.permits.mark(m.life, keys) // never fails
 	if m.opts.Peers != nil {
 		m.tasks.Go(func() {
 			ctx, cancel := context.WithTimeout(m.life, contendedFor)
@@ -156,7 +156,7 @@ func (m *Manager) awaitPermit(ctx context.Context, keys []proto.Key, took time.D
 			break
 		}
 	}
-	return func() {
+	return func() { // if the call fails, the permit ends when its time is up
 		m.tasks.Go(func() { _, _ = cluster.Call(m.life, m.opts.Peers, arbiter, endPermitMethod, p.ID) })
 	}
 }

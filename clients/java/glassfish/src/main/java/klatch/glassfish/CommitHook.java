@@ -14,7 +14,7 @@ import org.glassfish.grizzly.http.server.Response;
 /**
  * Runs an action, which saves the session, just before a response's headers are sent, and again just before the
  * application closes the response. Grizzly, GlassFish's HTTP server, has a listener for the first moment. For the
- * second, the hook supplies the response's trailers, which Grizzly asks for before it sends the last chunk.
+ * second, the hook supplies the response's trailers, which Grizzly reads before it sends the last chunk.
  */
 final class CommitHook implements OutputBuffer.LifeCycleListener {
     private final Response response;

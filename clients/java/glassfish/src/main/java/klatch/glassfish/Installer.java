@@ -22,7 +22,7 @@ import org.glassfish.web.deployment.runtime.WebProperty;
 /**
  * Replaces the session manager of each application whose glassfish-web.xml has {@code persistence-type="klatch"}.
  *
- * <p>GlassFish's own way to select a manager, a PersistenceStrategyBuilder, cannot do that. GlassFish asks only for the
+ * <p>GlassFish's own way to select a manager, a PersistenceStrategyBuilder, cannot do that. It is used only for the
  * builders of its own persistence types, and takes any other type for "memory". But it runs the initializers of the
  * jars in its lib folder for each application, before the application's listeners.
  */

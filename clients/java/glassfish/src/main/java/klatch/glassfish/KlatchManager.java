@@ -89,7 +89,7 @@ final class KlatchManager extends StandardManager {
     }
 
     /**
-     * Returns a request's session. GlassFish first asks before any valve has run. The result is then null, because
+     * Returns a request's session. The first call comes before any valve has run. The result is then null, because
      * {@link KlatchValve} has yet to decide whether to load the session, and whether to lock it.
      */
     @Override

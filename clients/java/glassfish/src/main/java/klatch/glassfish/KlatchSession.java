@@ -71,7 +71,7 @@ final class KlatchSession extends StandardSession implements ContainerSession {
     }
 
     /**
-     * Makes a request's SessionTracker forget this session. The tracker would have the request's next session created
+     * Removes this session from a request's SessionTracker. The tracker would have the request's next session created
      * with the same ID, and then fail, because klatch chooses all IDs.
      */
     @Override

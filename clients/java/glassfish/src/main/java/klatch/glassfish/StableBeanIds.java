@@ -38,8 +38,8 @@ public class StableBeanIds implements Extension {
 
     /**
      * A bean's ID contains the name of its archive. GlassFish puts the beans of its own CDI extensions, such as those
-     * of Faces, in an archive that it names after the first extension that Weld asks for. Weld asks in the order of a
-     * hash table, which differs with each start. So this method asks first, in alphabetical order.
+     * of Faces, in an archive that it names after the first extension that Weld looks up. Weld uses the order of a
+     * hash table, which differs with each start. So this method looks them up first, in alphabetical order.
      */
     private static void nameArchives(Deployment deployment, ClassLoader application) {
         ServiceLoader.load(Extension.class, application).stream()
