@@ -99,7 +99,7 @@ func TestOverlaps(t *testing.T) {
 			t.Parallel()
 			cpus <- struct{}{}
 			t.Cleanup(func() { <-cpus })
-			s := in.start(t)
+			s := in.startSite(t, &site{noTurns: true, observed: true})
 			s.startObserver(t)
 			run := func(name string, scenario func(*testing.T, *site)) {
 				t.Run(name, func(t *testing.T) { scenario(t, s) })

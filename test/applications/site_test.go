@@ -35,6 +35,7 @@ type site struct {
 	application Application
 	mode        string
 	noTurns     bool   // its actions overlap, as they do after a turn has been lost
+	observed    bool   // another server reads its sessions without the cookie of their last save
 	advice      string // a printed setting for lock paths, which replaces that for /locked
 	url         string
 	servers     []*Server
@@ -61,6 +62,9 @@ func (s *site) start(t *testing.T, settings map[string]string) {
 		settings["session.mode"] = s.mode
 		settings["session.exclusive"] = "/locked/"
 		settings["session.lock-wait"] = "15s" // as in the clients
+		if s.observed { // each server has its own node, whose read could overtake an invalidation
+			settings["near.confirm-writes"] = "true"
+		}
 	}
 	if s.advice != "" {
 		s.paste(settings)
