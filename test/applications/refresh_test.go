@@ -35,6 +35,7 @@ func TestRefresh(t *testing.T) {
 			s.start(t, s.startStore(t))
 			o := oauthSite{s, provider}
 			t.Run("Once", o.testRefreshesOnce)
+			t.Run("WithoutTurns", o.testRefreshesWithoutTurns)
 			t.Run("Outdated", o.testRefreshesFromOutdatedSnapshot)
 			t.Run("Cost", o.testCost)
 			t.Run("WithoutBlock", o.testFailsWithoutBlock)
@@ -51,6 +52,7 @@ func TestRefreshGateway(t *testing.T) {
 			s.start(t, s.startStore(t))
 			o := oauthSite{s, provider}
 			t.Run("Once", o.testRefreshesOnce)
+			t.Run("WithoutTurns", o.testRefreshesWithoutTurns)
 			t.Run("WithoutBlock", o.testFailsWithoutBlock)
 			t.Run("ValidToken", func(t *testing.T) {
 				b, calls := o.authorize(t), apiPage{"GET /api?block=1", 30, 0}
@@ -90,6 +92,16 @@ func (s oauthSite) testRefreshesOnce(t *testing.T) {
 				s.open(b, p).wantRefreshes(t, 1)
 			}
 		})
+	}
+}
+
+// testRefreshesWithoutTurns lets POSTs overlap, as they do on a quiet route. Each stores the time before its block.
+func (s oauthSite) testRefreshesWithoutTurns(t *testing.T) {
+	s.useTenant(t, overlapHost)
+	b := s.authorize(t)
+	for range 2 { // the first page creates the stamp
+		b.want(http.StatusOK, "PUT /tokens")
+		s.open(b, apiPage{"POST /api?block=1&stamp=1", 6, 0}).wantRefreshes(t, 1)
 	}
 }
 

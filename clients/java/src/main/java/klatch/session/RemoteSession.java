@@ -341,8 +341,8 @@ public final class RemoteSession {
      * Has the node check a write for conflicts, under the lock, without storing it. The reply says which attributes it
      * would {@linkplain Reply#keeps keep}.
      */
-    public Reply dryRun(Write write) {
-        write.snapshot.dryRun();
+    public Reply dryRun(Write write, Stamps stamps) {
+        write.snapshot.withStamps(stamps.names).dryRun();
         Reply reply = sendWrite(callFor(write), write.storedKey);
         if (reply.warning() != null) {
             engine.conflicts.add(reply.warning());

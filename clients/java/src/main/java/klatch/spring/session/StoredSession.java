@@ -470,7 +470,9 @@ final class StoredSession {
         Write write = newWrite(key, user);
         write.written = Revision.toWire(writes);
         write.snapshot = snapshotOf(200).withContent(wire);
-        Reply reply = remote.dryRun(write);
+        var stamps = new Stamps();
+        session.attributes.findStamps(writes.keySet(), stamps);
+        Reply reply = remote.dryRun(write, stamps);
         var kept = new HashSet<>(writes.keySet());
         kept.removeIf(name -> !reply.keeps(Names.accepted(name)));
         Duration ownTimeout = session.getMaxInactiveInterval();
