@@ -4,8 +4,8 @@
 for = $(if $(filter $(addsuffix %,$(1)),$(NAME)),$(2))
 BENCH_NEEDS = $(if $(NAME),build) \
 	$(call for,Cost CacheStalls CacheWrites,bin/cbserver) \
-	$(call for,Fleet,bin/applications/go) \
-	$(call for,Tomcat Losses,jar bin/applications/java) \
+	$(call for,Fleet ActionCPU,bin/applications/go) \
+	$(call for,Tomcat Losses ActionCPU,jar bin/applications/java) \
 	$(call for,ApplicationCaches RealPage Calls,jar bin/applications/caches) \
 	$(call for,SpringSession AddedLatency,jar bin/applications/java bin/applications/reactive)
 
