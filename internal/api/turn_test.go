@@ -8,6 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/tidwall/gjson"
+
 	"klatch/internal/sessiondb"
 	"klatch/internal/sessiondb/races"
 )
@@ -180,27 +182,28 @@ func TestExemptRouteNeitherWaitsNorBlocksButIsValidated(t *testing.T) {
 }
 
 func TestWhichGetsBecomeLinks(t *testing.T) {
-	const shopping = `{"cart":[],"views":1}`
+	const shopping = `"attributes":{"cart":[],"views":1},"read":["cart","views"]`
 	r := newRig(t)
 	for i, c := range []struct {
-		before, change string
-		status, clicks int
-		want           string
+		snapshot, change string
+		status, clicks   int
+		want             string
 	}{
 		{shopping, `"cart":[1]`, 303, 1, "at=n1"},
 		{shopping, `"cart":[1]`, 200, 1, ""},
 		{shopping, `"cart":[1]`, 200, 2, "at=n1"},
 		// Now that two pages have collided over the cart, a route that updates it need not collide itself.
 		{shopping, `"cart":[1]`, 200, 1, "at=n1"},
-		{`{"views":1}`, `"cart":[]`, 200, 1, ""},
+		{`"attributes":{"views":1},"read":["cart","views"]`, `"cart":[]`, 200, 1, ""},
+		{`"attributes":{"cart":[]},"read":[]`, `"cart":[1]`, 200, 1, ""},
 		{shopping, `"views":2`, 200, 2, ""},
 		{shopping, `"next":"/cart","flash":"Log in.","csrf":"a"`, 302, 1, ""},
 	} {
-		cookie := r.start(c.before)
+		cookie := r.start(gjson.Get("{"+c.snapshot+"}", "attributes").Raw)
 		link := func(id int) string { return fmt.Sprintf("%s: none %d GET /shop?%c", turnHeader, id, 'a'+i) }
 		read := r.expectTurn(r.expect(200, "GET", current, "", cookie, link(0)), "")
-		body := read.naming(`"attributes":{`+c.change+`}`, fmt.Sprintf(
-			`,"attributes":%s,"read":["cart","views"],"method":"GET","status":%d`, c.before, c.status))
+		body := read.naming(`"attributes":{`+c.change+`}`,
+			fmt.Sprintf(`,%s,"method":"GET","status":%d`, c.snapshot, c.status))
 		for id := range c.clicks {
 			r.expect(200, "POST", save, body, cookie, link(id))
 		}
