@@ -12,8 +12,8 @@ const (
 	// minHeapGrowth keeps a node with little data from collecting after every 4 MiB of garbage, which costs a tenth of
 	// its CPU time under load.
 	minHeapGrowth = 24 << 20
-	// minGCPercent bounds the cost of sweeping a heap that has almost no pointers.
-	minGCPercent = 10
+	// minGCPercent bounds the collections of a heap that has almost no pointers, such as one of large sessions.
+	minGCPercent = 25
 )
 
 // paceCollector lets the heap grow between two collections by the bytes that one scans, until ctx ends. It does nothing

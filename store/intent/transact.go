@@ -381,7 +381,8 @@ func (t *transaction) complete() []store.CAS {
 	return written
 }
 
-// settleLater replaces the intents of a login after settleDelay. It reports false if that does not apply.
+// settleLater replaces the intents of a transaction with a session, such as a login, after settleDelay. It reports
+// false if that does not apply.
 //
 // A save often follows a login at once. While the durable write that replaces an intent is in flight, the base accepts
 // no other, so the save would wait for it. Until then, the save can replace the intent itself.
