@@ -70,40 +70,37 @@ func BenchmarkManySessions(b *testing.B) {
 		b.ReportMetric(0, "ns/op")
 		b.ReportMetric(float64(redisMemoryFor(b, count)>>20), "MiB-resident")
 	})
+	var contenders []contender
 	for _, build := range builds(b) {
-		b.Run(build.name, func(b *testing.B) {
-			store := testcluster.SQLite(b)
-			if *onEmbedded {
-				store = embedded
-			}
-			n := startCluster(b, 1, store, func(n *testcluster.Node) []string {
-				n.Program = build.path
-				return []string{"--memory", fmt.Sprint(memory)}
-			})[0]
-			createSessions(b, n, count)
-			node := contender{pids: []int{n.PID()}}
-			storeReads := func() float64 {
-				return n.Metric("klatch_store_operations_total", `verb="get`) // also get_many
-			}
-
-			readsBefore, cpuBefore := storeReads(), node.cpuSeconds(b)
-			var requests float64
-			for b.Loop() {
-				requests += callSessions(b, n.API, "read", count).requests
-			}
+		store := testcluster.SQLite(b)
+		if *onEmbedded {
+			store = embedded
+		}
+		n := startCluster(b, 1, store, func(n *testcluster.Node) []string {
+			n.Program = build.path
+			return []string{"--memory", fmt.Sprint(memory)}
+		})[0]
+		createSessions(b, n, count)
+		storeReads := func() float64 {
+			return n.Metric("klatch_store_operations_total", `verb="get`) // also get_many
+		}
+		readsBefore, requests := storeReads(), 0.0
+		contenders = append(contenders, contender{build.name, []int{n.PID()}, func(b *testing.B, load string) sample {
+			got := callSessions(b, n.API, load, count)
+			requests += got.requests
+			return got
+		}})
+		defer func() {
 			reads, peak := (storeReads()-readsBefore)/requests, n.PeakMemory()
-
-			b.ReportMetric(0, "ns/op")
-			b.ReportMetric(reads, "store-reads/request")
-			b.ReportMetric(1e6*(node.cpuSeconds(b)-cpuBefore)/requests, "CPU-µs/request")
-			b.ReportMetric(float64(peak>>20), "MiB-resident")
-			b.ReportMetric(n.Metric("klatch_near_bytes")/(1<<20), "MiB-cached")
+			b.Logf("%s: %d MiB resident, %.0f MiB cached, %.2f store reads per request",
+				build.name, peak>>20, n.Metric("klatch_near_bytes")/(1<<20), reads)
 			if build.path != *before && (reads > 0.1 || peak > memory*5/4) {
-				b.Errorf("got %.2f store reads per request and %d MiB resident, want at most 0.1 and 1.25 times %d",
-					reads, peak>>20, memory>>20)
+				b.Errorf("want at most 0.1 store reads per request, and 1.25 times %d MiB", memory>>20)
 			}
-		})
+			n.Kill() // a stop would first write the access times of all sessions that have been read
+		}()
 	}
+	compare(b, contenders, "read")
 }
 
 // redisMemoryFor returns the peak resident bytes of a Redis that has stored count sessions as connect-redis does: each
