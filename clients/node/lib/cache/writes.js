@@ -25,7 +25,9 @@ class Writes {
   /** @type {Map<string, Promise<string>>} */
   #latest = new Map(); // the last write of each key that has one in flight, by the key's scope
   /** @type {Promise<unknown>} */
-  #all = Promise.resolve(); // resolves when all writes so far have ended
+  #earlier = Promise.resolve(); // resolves when the writes before the last call of allInFlight have ended
+  /** @type {Set<Promise<string>>} */
+  #recent = new Set(); // the writes in flight since then
   /** @type {InstanceType<typeof Batches<Header, Write, string>>} */
   #batches = new Batches({ calls: MAX_CALLS, items: MAX_KEYS, sizeOf: ({ item }) => sizeOfItem(item) }, (...batch) =>
     this.#send(...batch),
@@ -67,10 +69,11 @@ class Writes {
     };
     const status = this.#latest.get(key)?.then(add) ?? add();
     this.#latest.set(key, status);
-    this.#all = Promise.allSettled([this.#all, status]).then(() => undefined);
+    this.#recent.add(status);
     try {
       return await status;
     } finally {
+      this.#recent.delete(status);
       if (this.#latest.get(key) === status) this.#latest.delete(key);
     }
   }
@@ -84,9 +87,12 @@ class Writes {
     return keys.flatMap((key) => this.#latest.get(key) ?? []);
   }
 
-  /** Like `inFlight`, for all keys. One promise stands for them, so the cost does not depend on their number. */
+  /** Like `inFlight`, for all keys. One promise stands for them, so many calls count each write only once. */
   allInFlight() {
-    return this.isIdle ? [] : [this.#all];
+    if (this.isIdle) return [];
+    this.#earlier = Promise.allSettled([this.#earlier, ...this.#recent]).then(() => undefined);
+    this.#recent.clear();
+    return [this.#earlier];
   }
 
   /**
