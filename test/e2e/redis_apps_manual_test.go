@@ -13,7 +13,7 @@ import (
 )
 
 // TestRedisApplicationsCompared is a longer TestRedisApplicationsRunUnchanged. It then runs the applications against a
-// healthy Redis, and prints the table in docs/reference/benchmarks.md.
+// healthy Redis, and prints a table of both.
 func TestRedisApplicationsCompared(t *testing.T) {
 	const lasts = 45 * time.Second
 	onKlatch := checkRedisApps(t, lasts)

@@ -1,9 +1,7 @@
-# Plots bin/soak.csv, written by TestSoak, as docs/images/soak.svg.
+# Plots bin/soak.csv, written by TestSoak, as bin/soak.svg.
 set datafile separator ","
 set terminal svg size 900,800 background "white" font "sans-serif,12"
-# Whole pixels and no default attributes keep the file small.
-shrink = "s/([ML][0-9]+)[.][0-9]+(,[0-9]+)[.][0-9]+/\\1\\2/g; s/ stroke-line(cap|join)=.(butt|miter).//g"
-set output "| sed -E '".shrink."' >docs/images/soak.svg"
+set output "bin/soak.svg"
 set multiplot layout 4,2 title "Three nodes under load and random faults, by minute. n1 (black) is never restarted."
 unset key
 set border 3
