@@ -62,7 +62,7 @@ func (s *site) start(t *testing.T, settings map[string]string) {
 		settings["session.mode"] = s.mode
 		settings["session.exclusive"] = "/locked/"
 		settings["session.lock-wait"] = "15s" // as in the clients
-		if s.observed { // each server has its own node, whose read could overtake an invalidation
+		if s.observed {                       // each server has its own node, whose read could overtake an invalidation
 			settings["near.confirm-writes"] = "true"
 		}
 	}
