@@ -50,8 +50,8 @@ func TestRunLeavesTheTerminalToTheCommand(t *testing.T) {
 }
 
 func TestRunLeavesNothingOnATerminalAfterSIGKILL(t *testing.T) {
-	r, _ := newMachine(t).startOnTerminal(`trap '' HUP; sh -c 'sleep 1000 & echo armed; wait'; true`)
-	r.wantLine("armed")
+	r, _ := newMachine(t).startOnTerminal(`trap '' HUP; ` + withChild)
+	r.waitUntilGuarded()
 	r.wantCall(200, "GET", "/readyz", "", "")
 	r.cmd.Process.Kill()
 	r.wantEnd("", "signal: killed")

@@ -156,8 +156,8 @@ func TestRunLetsLeftoversFinishBeforeTheNodeStops(t *testing.T) {
 
 func TestRunLeavesNothingAfterSIGKILL(t *testing.T) {
 	m := newMachine(t)
-	r := m.start(`sleep 1000 & echo armed; wait`, inMemory)
-	r.wantLine("armed")
+	r := m.start(withChild, inMemory)
+	r.waitUntilGuarded()
 	r.wantCall(200, "GET", "/readyz", "", "")
 	r.cmd.Process.Kill()
 	r.wantEnd("", "signal: killed")

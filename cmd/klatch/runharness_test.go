@@ -134,6 +134,18 @@ func (r *running) wantLine(want string) {
 	}
 }
 
+// withChild is a script for waitUntilGuarded, whose descendants would outlive it.
+const withChild = `trap 'echo USR1' USR1; sh -c 'sleep 1000 & echo armed; wait' & wait; wait`
+
+// waitUntilGuarded waits until the node knows which process to kill. On a busy machine, the script can run before the
+// supervisor has sent that ID. The supervisor forwards signals only afterwards.
+func (r *running) waitUntilGuarded() {
+	r.t.Helper()
+	r.wantLine("armed")
+	r.cmd.Process.Signal(syscall.SIGUSR1)
+	r.wantLine("USR1")
+}
+
 // wait returns the rest of the output and the status of klatch run. All processes have that output open, so they have
 // all ended by then.
 func (r *running) wait() (rest, status string) {
