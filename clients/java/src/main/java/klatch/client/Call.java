@@ -203,10 +203,9 @@ public final class Call {
     public Call change(Map<String, Object> fields, Map<String, Object> values, Snapshot snapshot) {
         var trailer = new ByteArrayOutputStream();
         Map<String, Object> all = withValues(fields, values, trailer);
-        if (snapshot != null && snapshot.values != null) {
-            all.put("snapshot", withValues(snapshot.fields, snapshot.values, trailer));
-        } else if (snapshot != null) {
-            all.put("snapshot", snapshot.fields);
+        if (snapshot != null) {
+            Map<String, Object> seen = snapshot.fieldsFor(values.keySet());
+            all.put("snapshot", snapshot.values == null ? seen : withValues(seen, snapshot.values, trailer));
         }
         json = all;
         writes = values;

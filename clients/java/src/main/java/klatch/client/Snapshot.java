@@ -26,7 +26,8 @@ public final class Snapshot {
 
     private static final int MAX_ROUTE_LENGTH = 200;
 
-    final Map<String, Object> fields = new HashMap<>();
+    private final Map<String, Object> fields = new HashMap<>();
+    private final Collection<String> bookkeeping;
     /** The attributes that the request has loaded, or null if the snapshot only names their version. */
     Map<String, Object> values;
 
@@ -45,9 +46,18 @@ public final class Snapshot {
         if (saved != 0) {
             fields.put("saved", Long.toString(saved));
         }
-        if (!bookkeeping.isEmpty()) {
-            fields.put("bookkeeping", bookkeeping);
+        this.bookkeeping = bookkeeping;
+    }
+
+    /** Returns the JSON fields for a save. Without the content, the node looks up only the save's writes. */
+    Map<String, Object> fieldsFor(Set<String> writes) {
+        var all = new HashMap<>(fields);
+        Collection<String> own =
+                values != null ? bookkeeping : bookkeeping.stream().filter(writes::contains).toList();
+        if (!own.isEmpty()) {
+            all.put("bookkeeping", own);
         }
+        return all;
     }
 
     /**
