@@ -40,7 +40,7 @@ func TestSpringSession(t *testing.T) {
 				{"ChangeInPlace", changeInPlace, "lost", "lost"},
 				{"SecondSaveBesideOthers", secondSaveBesideOthers, "kept", "kept"},
 				{"ActionsWithAnAttributeEach", actionsWithAnAttributeEach, allKept, allKept},
-				{"WriteSkew", writeSkew, "kept", "kept"},
+				{"WriteSkew", writeSkew, "200 kept", "409 lost"},
 				{"PollDuringLogin", pollDuringLogin, "500", "200"},
 				{"PollDuringLogout", pollDuringLogout, "500", "200"},
 				{"PollAcrossTimeout", pollAcrossTimeout, acrossTimeout, "200"},
@@ -161,16 +161,16 @@ func actionsWithAnAttributeEach(b browser) string {
 	return fmt.Sprint(statuses, attributes)
 }
 
-// writeSkew verifies an account that another request has replaced meanwhile. Only strict or a lock prevents that.
+// writeSkew verifies an account that another request has replaced meanwhile. Keeping that would verify the wrong one.
 func writeSkew(b browser) string {
 	b.do("PUT /app?name=account&value=mallory")
 	slow := b.remotePost()
 	slow.Get("account")
 	b.do("PUT /app?name=account&value=ann")
 	slow.Set("verified", "true")
-	slow.finish().want(b.t, http.StatusOK)
+	status := slow.finish().status
 	b.wantValue("account", "ann")
-	return keptOrLost(b.do("GET /app?name=verified").Value == "true")
+	return fmt.Sprint(status, " ", keptOrLost(b.do("GET /app?name=verified").Value == "true"))
 }
 
 func pollDuringLogin(b browser) string {
