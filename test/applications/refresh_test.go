@@ -99,7 +99,7 @@ func (s oauthSite) testRefreshesOnce(t *testing.T) {
 func (s oauthSite) testRefreshesWithoutTurns(t *testing.T) {
 	s.useTenant(t, overlapHost)
 	b := s.authorize(t)
-	for range 2 { // the first page creates the stamp
+	for range 2 { // the first page creates the timestamp
 		b.want(http.StatusOK, "PUT /tokens")
 		s.open(b, apiPage{"POST /api?block=1&stamp=1", 6, 0}).wantRefreshes(t, 1)
 	}

@@ -87,7 +87,7 @@ func (v *visit) sees() state {
 	return seen
 }
 
-// noteReads tells the model what the handler reads after a step.
+// noteReads records in the model what the handler reads after a step.
 func (v *visit) noteReads() {
 	looks := v.first.looks
 	looks.user = looks.user && !v.remote // a snapshot has no user
@@ -96,7 +96,7 @@ func (v *visit) noteReads() {
 	}
 }
 
-// afterCall tells the model what a remoteHandler keeps from a successful step.
+// afterCall records in the model what a remoteHandler keeps from a successful step.
 func (v *visit) afterCall(s step) {
 	switch s.op {
 	case load, revoke:
