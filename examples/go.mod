@@ -13,7 +13,7 @@ require (
 	github.com/ncruces/go-sqlite3 v0.39.1
 	golang.org/x/crypto v0.62.0
 	golang.org/x/time v0.16.0
-	klatch v0.4.0
+	klatch v0.5.0
 	klatch/session/gin v0.0.0
 )
 

@@ -5,7 +5,7 @@
   <!-- The dependencies and the build of src. The module tomcat inherits both, and writes its jar to target. -->
   <groupId>klatch</groupId>
   <artifactId>klatch-java</artifactId>
-  <version>0.4.0${changelist}</version>
+  <version>0.5.0${changelist}</version>
   <packaging>pom</packaging>
   <description>Keeps the HTTP sessions of Tomcat and Spring, and Spring's caches, in a klatch cluster.</description>
   <licenses>

@@ -12,7 +12,7 @@ import (
 
 // release is the version of this source. deploy/package/version.sh reads this line, and make replaces the value with
 // that script's output, which also names a commit between releases.
-var release = "v0.4.0"
+var release = "v0.5.0"
 
 // versionLine returns the output of klatch version and klatch --version.
 func versionLine() string { return fmt.Sprintf("klatch %s (%s)\n", release, runtime.Version()) }

@@ -17,7 +17,7 @@
     <dependency>
       <groupId>klatch</groupId>
       <artifactId>klatch-tomcat</artifactId>
-      <version>0.4.0</version>
+      <version>0.5.0</version>
       <scope>provided</scope>
     </dependency>
     <dependency>

@@ -6,7 +6,7 @@ replace klatch => ../../
 
 require (
 	github.com/labstack/echo/v5 v5.5.0
-	klatch v0.4.0
+	klatch v0.5.0
 )
 
 require (

@@ -6,7 +6,7 @@ replace klatch => ../../
 
 require (
 	github.com/gin-gonic/gin v1.13.0
-	klatch v0.4.0
+	klatch v0.5.0
 )
 
 require (

@@ -7,7 +7,7 @@ require (
 	go.uber.org/goleak v1.3.0
 	go.uber.org/zap v1.28.0
 	golang.org/x/sync v0.25.0
-	klatch v0.4.0
+	klatch v0.5.0
 )
 
 require (

@@ -11,7 +11,7 @@ require (
 	github.com/gorilla/sessions v1.4.0
 	github.com/labstack/echo/v4 v4.16.6
 	github.com/labstack/echo/v5 v5.5.0
-	klatch v0.4.0
+	klatch v0.5.0
 	klatch/session/echo v0.0.0
 	klatch/session/echov4 v0.0.0
 	klatch/session/gin v0.0.0

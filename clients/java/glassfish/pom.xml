@@ -8,7 +8,7 @@
   -->
   <groupId>klatch</groupId>
   <artifactId>klatch-glassfish</artifactId>
-  <version>0.4.0</version>
+  <version>0.5.0</version>
   <description>Keeps the HTTP sessions of GlassFish in a klatch cluster.</description>
   <licenses>
     <license>

@@ -5,7 +5,7 @@
   <!-- Like Spring Boot's own starters, this one has no code. With ../pom.xml as its parent, it would inherit src. -->
   <groupId>klatch</groupId>
   <artifactId>klatch-spring-boot-starter</artifactId>
-  <version>0.4.0${changelist}</version>
+  <version>0.5.0${changelist}</version>
   <description>Keeps the HTTP sessions and the caches of Spring Boot, on any server, in a klatch cluster.</description>
   <licenses>
     <license>

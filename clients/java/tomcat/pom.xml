@@ -5,7 +5,7 @@
   <parent>
     <groupId>klatch</groupId>
     <artifactId>klatch-java</artifactId>
-    <version>0.4.0${changelist}</version>
+    <version>0.5.0${changelist}</version>
   </parent>
   <artifactId>klatch-tomcat</artifactId>
 
