@@ -20,11 +20,11 @@ import (
 	"klatch/internal/testkit/testcluster"
 )
 
-// newSetting differs between the nodes while the test adds or removes it.
-const newSetting = "--session.independent=default,lastSeen"
+// newSettings differ between the nodes while the test adds or removes them.
+var newSettings = []string{"--session.independent=default,lastSeen", "--session.no-wait=POST /poll"}
 
-// TestUpgrade follows docs/operations/upgrade.md under load. It upgrades the nodes from bin/klatch-older, adds a
-// setting, and upgrades the applications from those in bin/older. Then it rolls back in reverse. No request may fail,
+// TestUpgrade follows docs/operations/upgrade.md under load. It upgrades the nodes from bin/klatch-older, adds
+// settings, and upgrades the applications from those in bin/older. Then it rolls back in reverse. No request may fail,
 // nobody may be logged out, no write may be lost, and no logout may be undone.
 func TestUpgrade(t *testing.T) {
 	older := build{"older", testcluster.Binary(t, "klatch-older"), testcluster.Binary(t, "older")}
@@ -33,12 +33,12 @@ func TestUpgrade(t *testing.T) {
 	r.underLoad(func() {
 		r.observe("all older")
 		r.rollNodes("upgrade", newer)
-		r.rollNodes("add the setting to", newer, newSetting)
+		r.rollNodes("add the settings to", newer, newSettings...)
 		r.rollServers("upgrade", newer)
 	})
 	r.underLoad(func() {
 		r.rollServers("roll back", older)
-		r.rollNodes("remove the setting from", newer)
+		r.rollNodes("remove the settings from", newer)
 		r.rollNodes("roll back", older)
 	})
 }
