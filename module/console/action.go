@@ -40,7 +40,7 @@ func (r request) ask(a page.Action) {
 		r.tell(r.refusal(a, http.StatusBadRequest, err))
 		return
 	}
-	p.Back = cmp.Or(p.Back, r.visitor.inTenant(section(a.Path)))
+	p.Back = cmp.Or(r.refill(a, r.visitor.tenant), p.Back, r.visitor.inTenant(section(a.Path)))
 	r.write(http.StatusOK, "confirm", frame{Title: p.Title, Data: struct {
 		page.Plan
 		To string
@@ -73,15 +73,21 @@ func (r request) perform(a page.Action) message {
 	}
 }
 
-// refusal returns the message for an action's error. Its way back refills the form that has sent the query.
+// refusal returns the message for an action's error.
 func (r request) refusal(a page.Action, status int, err error) message {
 	m := r.failure(status, err)
-	if a.Refills {
-		query := maps.Clone(r.query)
-		query.Del("ticket")
-		query.Set("tenant", m.Tenant)
-		query.Set("from", a.Path)
-		m.Back = section(a.Path) + "?" + query.Encode()
-	}
+	m.Back = cmp.Or(r.refill(a, m.Tenant), m.Back)
 	return m
+}
+
+// refill returns the URL that refills the form that has sent the query, or "" if the action has no such form.
+func (r request) refill(a page.Action, tenant string) string {
+	if !a.Refills {
+		return ""
+	}
+	query := maps.Clone(r.query)
+	query.Del("ticket")
+	query.Set("tenant", tenant)
+	query.Set("from", a.Path)
+	return section(a.Path) + "?" + query.Encode()
 }

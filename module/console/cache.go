@@ -17,7 +17,7 @@ import (
 // cachePage is the data of the Cache page.
 type cachePage struct {
 	Tenant      string     // as selected
-	Form        url.Values // what a form has sent before an error
+	Form        url.Values // what a form has sent before an error or Cancel
 	Rows        []cacheRow
 	Unreachable []string
 	PurgesPages bool       // there is an HTTP cache, and this node has the action that purges it
@@ -26,7 +26,7 @@ type cachePage struct {
 	Roles       string     // of the nodes that hold those caches
 }
 
-// Sent returns what the form for an action had in a field before an error, or "".
+// Sent returns what the form for an action had in a field, or "".
 func (c cachePage) Sent(action, field string) string {
 	if c.Form.Get("from") != action {
 		return ""
@@ -180,7 +180,7 @@ func purgeApplicationCache(r page.Request) (page.Plan, error) {
 // tagsIn returns the tags that a form has sent. Commas separate them, but a tag may contain spaces.
 func tagsIn(query url.Values) (tags []string) {
 	for _, list := range query["tag"] {
-		tags = append(tags, strings.Split(strings.TrimSuffix(list, ","), ",")...)
+		tags = append(tags, strings.Split(strings.Trim(list, ", "), ",")...)
 	}
 	return tags
 }

@@ -3,6 +3,7 @@ package console
 import (
 	"fmt"
 	"net/url"
+	"strings"
 
 	"klatch/internal/admin"
 	"klatch/internal/admin/page"
@@ -21,7 +22,8 @@ func findCachedKey(r page.Request) (string, error) {
 	if err != nil {
 		return "", page.BadInput(err)
 	}
-	key := admin.CacheKey{Name: scopesIn(query).Name, Key: r.PostFormValue("key"), Prefix: r.PostFormValue("prefix")}
+	pasted := func(field string) string { return strings.TrimSpace(r.PostFormValue(field)) }
+	key := admin.CacheKey{Name: scopesIn(query).Name, Key: pasted("key"), Prefix: pasted("prefix")}
 	query["scope"] = key.Scopes().Scopes
 	return "/cache/key?" + query.Encode(), nil
 }
@@ -57,7 +59,10 @@ func deleteCachedKey(r page.Request) (page.Plan, error) {
 		Done:    fmt.Sprintf("The key was deleted from the %s, for the tenant %q.", cache, tenant.Name),
 		Subject: "one key of the " + cache,
 		Run: func() (string, error) {
-			_, err := r.Admin.DeleteCached(r.Context(), tenant, key)
+			value, err := r.Admin.DeleteCached(r.Context(), tenant, key)
+			if !value.Cached {
+				return "But no node had a value for it, so check the key and its prefix.", err
+			}
 			return r.Receipt(nil, err)
 		},
 	}, key.Validate()

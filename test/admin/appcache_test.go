@@ -55,11 +55,12 @@ func TestOperatorSeesAndPurgesApplicationCaches(t *testing.T) {
 	}
 
 	const name = `"application":"shop","cache":"products"`
+	const form = "POST /cache/application?cache=application%3Dshop%26name%3Dproducts"
 	for request, accept := range map[string]string{
-		cacheAPI + `purge {` + name + `,"tags":["acme"]}`:                 "application/json",
-		cacheAPI + `purge {` + name + `,"all":true}`:                      "application/json",
-		`POST /cache/application?application=shop&name=products&tag=acme`: "text/html",
-		`POST /cache/application?application=shop&name=products`:          "text/html",
+		cacheAPI + `purge {` + name + `,"tags":["acme"]}`: "application/json",
+		cacheAPI + `purge {` + name + `,"all":true}`:      "application/json",
+		form + "&tag=acme": "text/html",
+		form:               "text/html",
 	} {
 		s.fillTea()
 		s.api(cacheAPI+`purge {`+name+`,"tags":["other"]}`, 200, nil)
@@ -79,7 +80,7 @@ func TestOperatorSeesAndPurgesApplicationCaches(t *testing.T) {
 		t.Errorf("GET /v1/caches = %s, want none of another tenant", listed)
 	}
 	s.wantTea(appcache.Load)
-	s.send("POST /cache/application?application=shop&name=products&tenant=default", 403, "text/html")
+	s.send(form+"&tenant=default", 403, "text/html")
 }
 
 func TestOperatorLooksAtOneKeyAndDeletesIt(t *testing.T) {
@@ -96,7 +97,7 @@ func TestOperatorLooksAtOneKeyAndDeletesIt(t *testing.T) {
 	s.api(cacheAPI+`inspect {"application":"shop","cache":"typo","key":"tea"}`, 404, nil)
 	s.wantTea(appcache.Hit)
 
-	const find = "POST /cache/key/find cache=application%3Dshop%26name%3Dproducts&key=tea&prefix=site"
+	const find = "POST /cache/key/find cache=application%3Dshop%26name%3Dproducts&key=tea+&prefix=+site"
 	shown := s.page(find, "is cached", "1 B")
 	link := regexp.MustCompile(`href="(/cache/key/delete[^"]*)"`).FindStringSubmatch(shown)[1]
 	if strings.Contains(link, "=tea") {
@@ -104,6 +105,7 @@ func TestOperatorLooksAtOneKeyAndDeletesIt(t *testing.T) {
 	}
 	s.page("POST "+link, "The key was deleted")
 	s.page(find, "is not cached")
+	s.page("POST "+link, "no node had a value")
 	s.wantTea(appcache.Load)
 }
 

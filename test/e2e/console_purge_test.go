@@ -84,7 +84,18 @@ func TestConsolePurgesTagsOfAnApplicationCache(t *testing.T) {
 	o.click("main .button")
 	o.wantValue("#tags [name=tag]", "tea,, coffee")
 
-	o.submit("tag", "tea, coffee")
+	o.submit("tag", "tea, coffee, ")
+	o.waitFor("h1", "Purge the cache")
+	o.act("#question", goBack)
+	o.act("#tags", `requestAnimationFrame(() => requestAnimationFrame(() => window.drawn = true))`)
+	o.act("#tags", `if (!window.drawn) throw Error("a reload may still begin")`)
+	o.wantValue("#tags [name=tag]", "tea, coffee, ")
+
+	o.submit("tag", "coffee, tea")
+	o.click("#question a") // Cancel
+	o.wantValue("#tags [name=tag]", "coffee, tea")
+
+	o.submit("tag", "tea, coffee, ")
 	o.confirm(`Purge the cache "load" of the application "load"`)
 	o.waitFor("main", `All values with the tag "tea" or "coffee"`)
 	for _, v := range values {
@@ -123,6 +134,23 @@ func TestConsoleQuestionOutlastsAHeldKey(t *testing.T) {
 		}
 	}
 	all[0].do(http.MethodGet, session, "", ok)
+}
+
+func TestConsoleQuestionOutlastsADoubleClick(t *testing.T) {
+	t.Parallel()
+	o := openConsole(t, startNodes(t, 1), "/nodes")
+	o.click(`a[href^="/nodes/drain"]`)
+	o.act("#question", `if (document.readyState != "complete") throw Error("the page is loading")
+		element.onsubmit = () => { window.confirmed = true; return false }
+		const { x, y } = element.querySelector("button").getBoundingClientRect()
+		window.place = [x + 5, y + 5]`)
+	place := evaluate[[2]float64](o.player, "place")
+	for _, count := range []int{2, 1} {
+		o.do("click", chromedp.MouseClickXY(place[0], place[1], chromedp.ClickCount(count)))
+		if got := evaluate[bool](o.player, `window.confirmed ?? false`); got != (count == 1) {
+			t.Errorf("after click number %d, confirmed = %t", count, got)
+		}
+	}
 }
 
 func TestConsoleExplainsWaitsWithoutConflicts(t *testing.T) {

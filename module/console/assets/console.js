@@ -65,5 +65,12 @@ function follow() {
 
 if ('live' in document.body.dataset) follow()
 
-// Going back may restore a page from the browser's memory, with old figures or with a session's revealed values.
-addEventListener('pageshow', event => { if (event.persisted) location.reload() })
+// The second click of a double click can land on the question that the first has opened.
+document.querySelector('#question button')?.addEventListener('click', event => { if (event.detail > 1) event.preventDefault() })
+
+// Going back may restore a page from the browser's memory, with old figures or with a session's revealed values. But a
+// reload would empty a purge form that the visitor has filled in.
+addEventListener('pageshow', event => {
+  const fields = [...document.querySelectorAll('form[method=get][action^="/cache/"] input')]
+  if (event.persisted && fields.every(field => field.value === field.defaultValue)) location.reload()
+})
