@@ -135,7 +135,7 @@ func startRedisHosts(b *testing.B, bridge *netns.Bridge) replicatedStore {
 
 	settle := func() (primary *host) {
 		testcluster.Eventually(b, func() (err error) {
-			primary, err = redisPrimary(b, running(hosts))
+			primary, err = redisPrimary(running(hosts))
 			return err
 		})
 		return primary
@@ -155,10 +155,23 @@ func (h *host) startRedis(b *testing.B, config string, flags ...string) *testclu
 	return testcluster.StartWith(b, cmd, testcluster.Options{Name: "Redis on " + h.ip, Namespace: h})
 }
 
+// redisInfo returns a section of INFO, or the error's text. Sentinel closes a server's connections to change its role.
+func (h *host) redisInfo(port, section string) string {
+	var info []byte
+	err := h.Do(func() (err error) {
+		info, err = exec.Command("redis-cli", "-p", port, "info", section).Output()
+		return err
+	})
+	if err != nil {
+		return err.Error()
+	}
+	return string(info)
+}
+
 // redisPrimary returns the host that all others replicate, provided that their Sentinels agree and know each other.
-func redisPrimary(b *testing.B, hosts []*host) (*host, error) {
+func redisPrimary(hosts []*host) (*host, error) {
 	i := slices.IndexFunc(hosts, func(h *host) bool {
-		info := h.Command(b, "", "redis-cli", "info", "replication")
+		info := h.redisInfo("6379", "replication")
 		return strings.Contains(info, "role:master") && strings.Count(info, "state=online") == len(hosts)-1
 	})
 	if i < 0 {
@@ -166,7 +179,7 @@ func redisPrimary(b *testing.B, hosts []*host) (*host, error) {
 	}
 	want := "status=ok,address=" + hosts[i].ip + ":6379,slaves=2,sentinels=3"
 	for _, h := range hosts {
-		if got := h.Command(b, "", "redis-cli", "-p", "26379", "info", "sentinel"); !strings.Contains(got, want) {
+		if got := h.redisInfo("26379", "sentinel"); !strings.Contains(got, want) {
 			return nil, fmt.Errorf("the Sentinel on %s reports %q, want %q", h.ip, got, want)
 		}
 	}
