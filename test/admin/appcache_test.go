@@ -146,7 +146,7 @@ func TestCacheErrorsNameOnlyWhatTheCallerCanChange(t *testing.T) {
 	if got := o.api(cacheAPI+`put {"epoch":"1"}`, 400, nil); !strings.Contains(got, `Field \"epoch\" must be`) {
 		t.Errorf("got %s, want the field's name in JSON", got)
 	}
-	if got := o.api(cacheAPI+"put "+strings.Repeat("x", 2<<20), 413, nil); strings.Contains(got, "session") {
+	if got := o.api(cacheAPI+"put "+strings.Repeat("x", appcache.MaxLargeBodyBytes+1), 413, nil); strings.Contains(got, "session") {
 		t.Errorf("got %s, want no setting of the sessions", got)
 	}
 }
@@ -170,7 +170,7 @@ func TestCachedValuesTravelUnencoded(t *testing.T) {
 	get := fmt.Sprintf(`%sget {%s,"version":2,"keys":[%q,%q,%q]}`,
 		cacheAPI, header, other, strings.Repeat("m", 22), teaKey)
 	w := o.send(get, 200, valuesType)
-	want := regexp.MustCompile(`^\{"items":\[\{"status":"hit","length":3,.*"load".*"length":2,.*\}$`)
+	want := regexp.MustCompile(`^\{"items":\[\{"status":"hit",[^{]*"length":3,.*"load".*"length":2,.*\}$`)
 	line, values, _ := strings.Cut(w.Body.String(), "\n")
 	if !want.MatchString(line) || values != "\x00yz\n\xff" || w.Header().Get("Content-Type") != valuesType {
 		t.Errorf("get = %q as %s, want both values after the JSON", w.Body, w.Header().Get("Content-Type"))
@@ -196,7 +196,7 @@ func TestCallsCarryTheCachesCheck(t *testing.T) {
 		}
 		return w.Body.String()
 	}
-	purged := fmt.Sprintf(`%d \S+ k{22}=%[1]d`, first.Epoch+1)
+	purged := fmt.Sprintf(`%d \S+ %s=%[1]d`, first.Epoch+1, teaKey)
 	header := fmt.Sprintf(`"application":"shop","cache":"products","source":%q,"epoch":%d`, first.Source, first.Epoch)
 	get := fmt.Sprintf(`%sget {%s,"version":2,"keys":[%q],"sinceCheck":true}`, cacheAPI, header, teaKey)
 	want(read, 200, "")

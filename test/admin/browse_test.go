@@ -34,6 +34,7 @@ type operator struct {
 	fetches  atomic.Int32 // from the origin
 	header   http.Header
 	requests int
+	typed    string // what the operator has entered, which a receipt may repeat
 }
 
 func newOperator(t *testing.T) *operator {
@@ -97,7 +98,7 @@ func (o *operator) send(request string, status int, accept string) *httptest.Res
 	if w.Code != status {
 		o.t.Fatalf("%s = %d %s, want %d", request, w.Code, w.Body, status)
 	}
-	o.check(request, fmt.Sprint(w.Header(), w.Body))
+	o.check(request, fmt.Sprint(w.Header(), strings.Replace(w.Body.String(), o.typed, "", 1)))
 	return w
 }
 
@@ -179,7 +180,9 @@ func TestBrowsingDisclosesNoCookies(t *testing.T) {
 func browsePages(o *operator) {
 	const site = "http://shop.test"
 	o.visit(site + "/reset?t=" + cookie)
-	o.page("POST /cache/purge?what="+url.QueryEscape("/reset?t="+cookie), "the page /reset?t=…", "Confirmed by n1, n2")
+	o.typed = "/reset?t=" + cookie
+	o.page("POST /cache/purge?what="+url.QueryEscape(o.typed), "the page "+o.typed, "Confirmed by n1, n2")
+	o.typed = ""
 	o.expectAudit("console action", "/reset?t=…")
 	before := o.fetches.Load()
 	if o.visit(site + "/reset?t=" + cookie); o.fetches.Load() == before {
@@ -233,9 +236,10 @@ func browseAccess(o *operator) {
 		o.send("POST /cache/purge?what=/tea&tenant=default", 403, "text/html")
 	}
 	o.logIn("admin:blog", "blog")
-	o.page("POST /cache/purge?what=http://BLOG.test/tea&tenant=default", "Confirmed by") // the URL selects the tenant
+	o.send("POST /cache/purge?what=http://BLOG.test/tea&tenant=default", 403, "text/html") // the URL selects no tenant
+	o.page("POST /cache/purge?what=http://BLOG.test/tea&tenant=blog", `for the tenant "blog"`, "Confirmed by")
 	o.expectAudit("console action", "tenant=blog")
-	o.send("POST /cache/purge?what=http://localhost/&tenant=blog", 403, "text/html")
+	o.page("POST /cache/purge?what=http://localhost/&tenant=blog", `for the tenant "blog"`)
 	o.logIn("read", "default")
 	o.send("GET /cache", 403, "text/html")
 	o.send("POST /cache/purge?what=/tea", 403, "text/html")

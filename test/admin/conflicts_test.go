@@ -69,8 +69,8 @@ func TestConflictsOfAnyNodeAreListed(t *testing.T) {
 		t.Errorf("got %s, want the checkout's route, and no secret", listed)
 	}
 	o.page("GET /", "/conflicts?tenant=default")
-	o.page("GET /conflicts", "POST /checkout/*", "Waits for a turn", "POST /cart/*",
-		"lock their paths", "session.independent", `Exclusive: []string{"/cart", "/checkout"}`)
+	o.page("GET /conflicts", "POST /checkout/*", "Waits for a turn", "POST /cart/{item}",
+		"To lock the paths", "session.independent", `Exclusive: []string{"/cart", "/checkout"}`)
 
 	o.api(`PUT /v1/tenants/blog {"hosts":["blog.test"]}`, 201, nil)
 	o.logIn("admin:blog", "blog")
