@@ -168,6 +168,28 @@ func TestEqualNewAttributeIsRefusedUnlessTheRequestIsAQuery(t *testing.T) {
 	})
 }
 
+// In a stall of the store, the second click stops waiting, and goes on without its turn.
+func TestEqualNewAttributeWithoutATurnIsRefusedIfTheRouteCounts(t *testing.T) {
+	r := newRig(t)
+	for _, c := range []struct {
+		path, earlierVisitor string
+		want                 int
+	}{{"/count", `{"n":5}`, 409}, {"/profile", `{"a":1}`, 200}} {
+		click := func(cookie, attributes string, id, want int, read testResponse) {
+			t.Helper()
+			body := read.naming(`"attributes":{"n":1}`, `,"attributes":`+attributes+`,"read":["n"]`)
+			r.expect(want, "POST", save, body, cookie, action(id, c.path), read.echo(turnHeader))
+		}
+		earlier := r.start(c.earlierVisitor)
+		click(earlier, c.earlierVisitor, 1, 200, r.expect(200, "GET", current, "", earlier, action(1, c.path)))
+
+		cookie, first, second := r.twoClicks(c.path)
+		second.header.Del(turnHeader)
+		click(cookie, `{"cart":[]}`, 1, 200, first)
+		click(cookie, `{"cart":[]}`, 2, c.want, second)
+	}
+}
+
 func TestExemptRouteNeitherWaitsNorBlocksButIsValidated(t *testing.T) {
 	r := newRig(t)
 	patterns, _ := races.ParsePatterns([]string{"POST /räume/:id"})

@@ -101,7 +101,7 @@ func redirects(s *sessiondb.Session, response rules.Response) bool {
 }
 
 // InTurn returns the value of Request.InTurn for the action's saves.
-func (a *Action) InTurn() bool { return !a.IsLink() && a.db.Turns.Expects(a.turn) }
+func (a *Action) InTurn() bool { return !a.IsLink() && !a.exempt && a.db.Turns.Expects(a.turn) }
 
 // Saved reports a successful save of s. last means that the request will not save again.
 func (a *Action) Saved(s *sessiondb.Session, response rules.Response, last bool) {
