@@ -146,7 +146,8 @@ func TestCacheErrorsNameOnlyWhatTheCallerCanChange(t *testing.T) {
 	if got := o.api(cacheAPI+`put {"epoch":"1"}`, 400, nil); !strings.Contains(got, `Field \"epoch\" must be`) {
 		t.Errorf("got %s, want the field's name in JSON", got)
 	}
-	if got := o.api(cacheAPI+"put "+strings.Repeat("x", appcache.MaxLargeBodyBytes+1), 413, nil); strings.Contains(got, "session") {
+	tooLarge := strings.Repeat("x", appcache.MaxLargeBodyBytes+1)
+	if got := o.api(cacheAPI+"put "+tooLarge, 413, nil); strings.Contains(got, "session") {
 		t.Errorf("got %s, want no setting of the sessions", got)
 	}
 }

@@ -49,8 +49,8 @@ type spy struct{ host *module.Host }
 func (*spy) Name() string             { return "spy" }
 func (*spy) Settings() config.Section { return nil }
 
-// Start closes the API's socket, on which a goroutine would wait and so stop virtual time. The node has that socket only
-// to hold the application caches.
+// Start closes the API's socket, on which a goroutine would wait and so stop virtual time. The node has that socket
+// only to hold the application caches.
 func (s *spy) Start(host *module.Host) error {
 	s.host = host
 	if host.Config.HTTP == "" {
