@@ -50,7 +50,7 @@ simulate: bin/go.work bin/gotestsum ## run the simulated faults and the models w
 test-couchbase: ## test the driver and sessions on your own server (COUCHBASE=couchbase://HOST/BUCKET): docs/operations/couchbase.md
 	@test -n "$$COUCHBASE" || { echo "use: make test-couchbase COUCHBASE=couchbase://HOST/BUCKET (or COUCHBASE=simulated)"; \
 		echo "Set KLATCH_STORE_USER and KLATCH_STORE_PASSWORD first. See docs/operations/couchbase.md#testing-your-server."; exit 1; }
-	@$(GO) test -C test/couchbase -tags e2e -count=1 -parallel 12 -timeout 20m -run '^TestServer$$' -v . | grep --line-buffered -v '^=== '
+	@$(GO) test -C test/couchbase -tags e2e -count=1 -parallel 12 -timeout 20m -run '^TestServer$$' -v . | grep --line-buffered --text -v '^=== '
 
 .PHONY: fuzz
 fuzz: ## run each fuzz target (FUZZTIME=1m)
