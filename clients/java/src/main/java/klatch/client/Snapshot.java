@@ -52,8 +52,9 @@ public final class Snapshot {
     /** Returns the JSON fields for a save. Without the content, the node looks up only the save's writes. */
     Map<String, Object> fieldsFor(Set<String> writes) {
         var all = new HashMap<>(fields);
-        Collection<String> own =
-                values != null ? bookkeeping : bookkeeping.stream().filter(writes::contains).toList();
+        Collection<String> own = values != null
+                ? bookkeeping
+                : bookkeeping.stream().filter(writes::contains).toList();
         if (!own.isEmpty()) {
             all.put("bookkeeping", own);
         }
