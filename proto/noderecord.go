@@ -31,7 +31,7 @@ const (
 
 // APIEndpoint is where clients reach a node's HTTP API.
 type APIEndpoint struct {
-	Address    string // host:port; empty if the node does not serve the API
+	Address    string // host:port; empty if the node has no listener for the API
 	ServerName string // the name to verify its TLS certificate for; empty if that is the host
 }
 

@@ -70,13 +70,3 @@ func TestEveryListenerNamesTheCause(t *testing.T) {
 		}
 	}
 }
-
-func TestCachesNameTheMissingListener(t *testing.T) {
-	servers := server.New(server.Options{})
-	open(t, klatch.Config{Store: "memory:", Servers: servers})
-	api := serve(t, servers.API(func(*http.Request) bool { return true }))
-	status, body := send(t, http.MethodPost, api+"/v1/application-caches/check", `{"application":"shop"}`)
-	if status != http.StatusServiceUnavailable || !strings.Contains(body, "a node with the setting http") {
-		t.Errorf("check = %d %s, want 503 and the setting that is missing", status, body)
-	}
-}

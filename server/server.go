@@ -37,6 +37,8 @@ type Options struct {
 
 // Server holds the servers of one node. Pass it to klatch.Open in Config.Servers, once, before you call its methods.
 // Closing the node stops it.
+//
+// A node with a Server may be chosen to hold the values of the application caches, like a node of klatch serve.
 type Server struct {
 	handle
 	host *host
@@ -69,7 +71,6 @@ func (s *Server) Handler(name string) http.Handler {
 
 // API returns the HTTP API for applications: all paths of docs/openapi.yaml except the admin paths. Mount it at "/v1/",
 // outside of the node's Middleware. It has no /v1/socket, whose requests would bypass the program's own middleware.
-// The application caches need a node with the setting http in the cluster, because only such nodes hold their values.
 //
 // An API client can read and write every session and document, so the handler calls allow to authorize each request,
 // for example by a token in the Authorization header. If allow is nil or returns false, the response is 403.

@@ -3,7 +3,6 @@ package appcache
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"time"
 
 	"klatch/internal/telemetry/health"
@@ -60,9 +59,7 @@ func (s *Service) Status() (role Role, holders []string) {
 func (s *Service) obstacle() error {
 	r := s.roster
 	switch {
-	case !s.opts.Serves && r.Holders == 0 && !r.Apart:
-		return fmt.Errorf("%w, and only a node with the setting http can lead", errNoLeader)
-	case s.stopped, s.phase == stopping && r.Holders == 0 && !r.Apart: // it will found no lineage
+	case s.stopped, (s.phase == stopping || !s.opts.Serves) && r.Holders == 0 && !r.Apart: // it will found no lineage
 		return errNoLeader
 	case s.hasOldNodes():
 		return errOldNodes

@@ -15,7 +15,7 @@ const maxSavedBytes = 128 << 20
 
 func (s *services) newApplicationCaches() *appcache.Service {
 	return appcache.New(appcache.Options{
-		Self: s.self, Peers: s.publisher, Serves: s.config.HTTP != "", Gossips: s.config.Gossip != "",
+		Self: s.self, Peers: s.publisher, Serves: s.servesAPI, Gossips: s.config.Gossip != "",
 		Registered: s.storage.caching, Unreachable: s.publisher.isUnreachable,
 		Store: s.storage.scans, Paused: s.storage.observed.Refuses, SaveBytes: s.storage.roomForCaches,
 		StaleIfError: s.config.Near.StaleIfError, Purges: s.purges,

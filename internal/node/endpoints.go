@@ -36,9 +36,12 @@ func shortHash(text string) string {
 // APIMembers returns the members that a client at the given IP:port may be able to call, from memory. known is false
 // until the node has read the list from its store. A node without the API listener lists none.
 func (n *Node) APIMembers(client string) (members []APIMember, known bool) {
+	members = []APIMember{}
+	if n.config.HTTP == "" {
+		return members, true
+	}
 	endpoints := n.liveness.Endpoints()
 	here := ipOf(n.cluster.Address())
-	members = []APIMember{}
 	for _, e := range endpoints {
 		sameHost := ipOf(client).IsLoopback() && ipOf(e.Gossip) == here
 		if sameHost || !ipOf(e.Address).IsLoopback() {
@@ -46,12 +49,12 @@ func (n *Node) APIMembers(client string) (members []APIMember, known bool) {
 			members = append(members, APIMember{name, n.storage.idOf(name), e.Address, e.ServerName})
 		}
 	}
-	return members, n.config.HTTP == "" || len(endpoints) > 0 && n.ID() != ""
+	return members, len(endpoints) > 0 && n.ID() != ""
 }
 
 // apiEndpoint returns liveness.Options.API.
 func (n *Node) apiEndpoint() func() proto.APIEndpoint {
-	if n.config.HTTP == "" {
+	if !n.servesAPI {
 		return nil
 	}
 	return func() proto.APIEndpoint { return n.servers.Endpoint(ipOf(n.cluster.Address())) }

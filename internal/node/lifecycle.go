@@ -89,6 +89,8 @@ func Start(ctx context.Context, cfg config.Config, servers Servers, release stri
 		instance: instance{
 			config: &cfg, now: cfg.Now, skew: clock.NewSkew(cfg.Now), logger: logger, problems: health.New(logger),
 			self: proto.Sender{Node: cfg.Name, Incarnation: rand.Uint64() | 1}, // never zero
+
+			servesAPI: cfg.HTTP != "" || (cfg.Application && servers != noServers{}),
 		},
 		servers:   servers,
 		reload:    make(chan struct{}, 1),

@@ -29,6 +29,8 @@ type instance struct {
 	skew     *clock.Skew // widens now by the clocks of the peers, for deadlines
 	logger   *zap.Logger
 	problems *health.Problems
+	// servesAPI is also true for a Go program's servers without the setting http, since it may mount the API itself.
+	servesAPI bool
 }
 
 // Node is one running member of a cluster.

@@ -52,7 +52,7 @@ func newOperator(t *testing.T) *operator {
 			Application: "default",
 			Name:        fmt.Sprint("n", i+1), Store: o.store, Gossip: "127.0.0.1:0", Servers: o.servers[i],
 			Logger:   o.logs.Logger(slog.LevelDebug),
-			Settings: map[string]string{"http": "127.0.0.1:0", "redis.listen": "127.0.0.1:0"},
+			Settings: map[string]string{"redis.listen": "127.0.0.1:0"},
 		})
 		if err != nil {
 			t.Fatal(err)

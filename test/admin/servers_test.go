@@ -49,14 +49,9 @@ type spy struct{ host *module.Host }
 func (*spy) Name() string             { return "spy" }
 func (*spy) Settings() config.Section { return nil }
 
-// Start closes the API's socket, on which a goroutine would wait and so stop virtual time. The node has that socket
-// only to hold the application caches.
 func (s *spy) Start(host *module.Host) error {
 	s.host = host
-	if host.Config.HTTP == "" {
-		return nil
-	}
-	return host.Listener("http").Close()
+	return nil
 }
 
 func newServers(origin string) *servers {
@@ -104,7 +99,6 @@ func (s *servers) open(t *testing.T, store string) *klatch.Node {
 	node, err := klatch.Open(klatch.Config{
 		Application: "default",
 		Name:        "n1", Store: store, Servers: s, Logger: slog.New(slog.DiscardHandler),
-		Settings: map[string]string{"http": "127.0.0.1:0"},
 	})
 	if err != nil {
 		t.Fatal(err)

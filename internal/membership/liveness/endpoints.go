@@ -30,8 +30,8 @@ func (m *Monitor) Endpoints() []Endpoint {
 	return slices.DeleteFunc(slices.Clone(*known), func(e Endpoint) bool { return e.Address == "" })
 }
 
-// Caching returns how each node of [Monitor.Endpoints] takes part in the application caches. It returns nil unless this
-// node has read the records of all live nodes.
+// Caching returns how each node that serves the API takes part in the application caches, including those without an
+// address. It returns nil unless this node has read the records of all live nodes.
 func (m *Monitor) Caching() map[proto.Sender]proto.Caching {
 	known := m.endpoints.Load()
 	if known == nil {
@@ -42,7 +42,7 @@ func (m *Monitor) Caching() map[proto.Sender]proto.Caching {
 		if e.Node.Node == "" {
 			return nil
 		}
-		if e.Address != "" {
+		if e.Address != "" || e.Caching != proto.CachingWithoutRoster {
 			all[e.Node] = e.Caching
 		}
 	}
