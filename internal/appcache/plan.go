@@ -121,6 +121,9 @@ func (s *Service) planMoves(r roster) step {
 	case len(heirs) > 0:
 		heirs = heirs[:min(len(heirs), 2)]
 	case s.phase == stopping: // the others stay until then, because an embedded store may need them
+		if !l.isFrozen { // further attempts are no progress, or a store that refuses writes would prevent the stop
+			s.progressed = time.Now()
+		}
 		return l.afterFreeze(func(ctx context.Context) { s.save(ctx, r) })
 	default:
 		return nil

@@ -108,7 +108,6 @@ func (s *Service) writeSnapshot(ctx context.Context, saved snapshot) (at savedAt
 		return room >= 0 && v.isReplicated()
 	}
 	for page := range s.replica.valuePages(fits, func() time.Time { return saved.At }) {
-		s.progressed = time.Now()
 		s.mu.Unlock()
 		if len(page) > 0 && err == nil {
 			err = encoder.Encode(page)

@@ -166,6 +166,30 @@ func TestLastNodeReportsAFullStore(t *testing.T) {
 	})
 }
 
+func TestLastNodeStopsIfTheStoreRefusesWrites(t *testing.T) {
+	for _, hasValue := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			c, limit := newCluster(t, 1, 16<<20), 2*time.Second
+			if hasValue {
+				c.begin(0).write(Set, keyScope("code"), "secret", "stored")
+				limit += leaveTimeout
+			}
+			began := time.Now()
+			c.store.Inject(fake.Put, func(op *fake.Op) error {
+				if time.Since(began) < time.Minute {
+					return store.ErrUnavailable
+				}
+				return op.Apply()
+			})
+			err := c.nodes[0].tryLeave()
+			if took := time.Since(began); took > limit || errors.Is(err, store.ErrUnavailable) != hasValue {
+				t.Errorf("with a value %v: Leave = %v after %v, want it to end within %v, and to report a loss",
+					hasValue, err, took, limit)
+			}
+		})
+	}
+}
+
 func TestLeaderSavesTheValuesIfItsHeirHasJustDied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 64<<20)

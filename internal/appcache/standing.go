@@ -66,7 +66,7 @@ type standing struct {
 	orphaned, troubled int
 
 	restored   snapshot  // for the lineage that this node is about to found
-	progressed time.Time // the last step of a copy or a save, for which Leave waits
+	progressed time.Time // the last step of a copy, or the start of a save, for which Leave waits
 	stopErr    error     // why the last node could not save all written values
 }
 

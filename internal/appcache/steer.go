@@ -25,7 +25,7 @@ const (
 	stepTimeout = 2 * time.Second
 	// joinTimeout is how long a node's readiness waits for its membership. It passes its calls on meanwhile.
 	joinTimeout = 2 * time.Second
-	// leaveTimeout is how long a stopping node waits for the others, unless a copy or a save is making progress.
+	// leaveTimeout is how long a stopping node waits for the others or for its save, unless a copy is making progress.
 	leaveTimeout = 15 * time.Second
 )
 
