@@ -1,8 +1,8 @@
 // Package aging runs a cluster for sixty days of virtual time, and checks that nothing keeps growing.
 //
 // Three whole nodes serve three applications, whose users log in and out, and whose sessions last two weeks. A crawler
-// would fill the store in two weeks. The nodes share a cache, and one restarts every other day. No request may fail,
-// and the stored bytes, the heap and the cost of each operation must level off.
+// would fill the store in two weeks. The nodes share a cache, locks and a counter, and one restarts every other day.
+// No request may fail, and the stored bytes, the heap and the cost of each operation must level off.
 //
 // Gossiping for sixty days would take hours of CPU time. So the clocks jump by hours at a time, and the nodes run for a
 // few seconds in between. A jump fires no timer, so sessions expire as if the nodes that wrote them had failed.

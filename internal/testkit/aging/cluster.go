@@ -69,6 +69,7 @@ func (c *cluster) start(name string, addr netip.AddrPort) *member {
 	}
 	cfg := config.Default()
 	cfg.Name = name
+	cfg.Application = true
 	cfg.HTTP = ""
 	cfg.Admin = ""
 	cfg.Gossip = addr.String()

@@ -58,6 +58,7 @@ func (tr *traffic) runRound() {
 	}
 	tr.meter.measureBatch("Tomcat listener", func() (int, error) { return tomcat.poll(tr.anyNode()) })
 	tr.useCache()
+	tr.useApplicationCache()
 	tr.round++
 }
 
