@@ -1,6 +1,7 @@
 package node_test
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"regexp"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"klatch"
+	"klatch/cluster"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
 	"klatch/session"
@@ -100,6 +102,19 @@ func (r *rig) storedKeys() map[proto.Key]time.Time {
 		return nil
 	}))
 	return all
+}
+
+// openPrivateConnections connects all pairs of nodes. A node would dial a peer only at its first private call.
+func (s *simulation) openPrivateConnections() {
+	unknown := cluster.MethodSpec{Name: "test.unknown", Private: true}
+	for _, from := range s.nodes {
+		for _, peer := range cluster.Ready(from.running().cluster) {
+			_, err := from.running().cluster.Invoke(s.t.Context(), peer, unknown, nil)
+			if !errors.Is(err, cluster.ErrRefused) {
+				s.t.Fatalf("%s calls %s: %v, want a refusal", from.name, peer, err)
+			}
+		}
+	}
 }
 
 // inventory counts what a cluster holds, by description.

@@ -129,6 +129,7 @@ func (s *simulation) begin() {
 	}}
 	noError(s.t, second(s.nodes[0].running().tenants.Put(s.t.Context(), tenant.Condition{}, shop)))
 	time.Sleep(time.Second) // until the nodes have loaded the tenant and connected their streams
+	s.openPrivateConnections()
 	s.initial = s.takeInventory()
 
 	s.network.SetConditions(s.conditions)

@@ -80,8 +80,11 @@ func TestApplyConvergesInAnyOrder(t *testing.T) {
 	}
 }
 
-func TestPurgeConcurrentAcrossNodes(t *testing.T) {
+func TestPurgeConcurrentAcrossNodes(t *testing.T) { synctest.Test(t, purgeConcurrently) }
+
+func purgeConcurrently(t *testing.T) {
 	p := newPeers(t, 4)
+	p.store.Inject(fake.Put, fake.Delay(time.Millisecond)) // so that the purges overlap
 	const each = 100
 	var purgers sync.WaitGroup
 	var mu sync.Mutex
