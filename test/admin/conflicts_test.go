@@ -41,6 +41,7 @@ func raceOverCart(program *klatch.Node) {
 }
 
 func TestConflictsOfAnyNodeAreListed(t *testing.T) {
+	testkit.Integration(t) // a request waits for no turn if the turn's node replies too late
 	o := newOperator(t)
 	o.page("GET /conflicts", "No recent conflicts")
 	var log bytes.Buffer
