@@ -17,6 +17,9 @@ info:
     results in 401, and an insufficient scope in 403. The admin listener logs an audit line for every write, and for
     every read of a session, a document or a backup.
 
+    Without a token file, a GET for stored data needs a header whose name starts with `Klatch-`, or it receives 403.
+    So let a generated client send `Klatch-Client`, with any name, in all requests.
+
     **Tenants.** The public listener selects the tenant by host. The admin listener uses the `Klatch-Tenant` header and
     falls back to the default tenant. Requests over a tenant's limits receive 429 with `Retry-After`. If the nodes
     reject unknown hosts, those receive 421. So does a request whose `Klatch-Member` header is not the node's `id`.

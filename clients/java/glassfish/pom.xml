@@ -74,7 +74,7 @@
               <goal>shade</goal>
             </goals>
             <configuration>
-              <dependencyReducedPomLocation>${project.build.directory}/published.pom</dependencyReducedPomLocation>
+              <dependencyReducedPomLocation>target/published.pom</dependencyReducedPomLocation>
               <filters>
                 <filter>
                   <artifact>klatch:klatch-tomcat</artifact>

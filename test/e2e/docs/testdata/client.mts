@@ -5,7 +5,7 @@ import type { paths } from './schema.js'
 
 /** Creates, changes and deletes a session on the node at baseUrl. */
 export async function useSession (baseUrl: string): Promise<void> {
-  const client = createClient<paths>({ baseUrl })
+  const client = createClient<paths>({ baseUrl, headers: { 'Klatch-Client': 'test' } })
 
   const created = await client.POST('/v1/sessions', { body: { attributes: { cart: ['pen'] }, idle: '1h' } })
   if (created.data === undefined) throw new Error(created.error.detail)
