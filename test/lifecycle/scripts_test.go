@@ -142,7 +142,8 @@ func (s *site) bootstrapWithDefaults() {
 	}
 	const document = "http://127.0.0.1" + apiPort + "/v1/documents/greeting"
 	a.net.Command(s.t, "", "curl", "-sSf", "-X", "PUT", "-d", "hello", document)
-	s.wantIn("the document on "+c.name, c.net.Command(s.t, "", "curl", "-sSf", document), "hello")
+	read := c.net.Command(s.t, "", "curl", "-sSf", "-H", "Klatch-Client: test", document)
+	s.wantIn("the document on "+c.name, read, "hello")
 	s.wantIn("the second klatch init", s.klatch(a, "init", a.data()), "exists already")
 	s.stop(a, b, c)
 }
