@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"klatch/internal/appcache"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"
 )
@@ -77,8 +78,8 @@ func testWithoutGossip(t *testing.T, s *cacheSite) {
 		h := s.begin(t, server, inRequest)
 		defer h.end()
 		_, _, err := h.call(opSet, product(s.newRow()), cachedValue{Load: "written"})
-		if err == nil || !strings.Contains(err.Error(), "cache-needs-gossip") {
-			t.Errorf("VIOLATION: a set has returned the error %v, want cache-needs-gossip", err)
+		if err == nil || !strings.Contains(err.Error(), appcache.ErrNotReplicated.Error()) {
+			t.Errorf("VIOLATION: a set has returned the error %v, want %v", err, appcache.ErrNotReplicated)
 		}
 	}
 }
