@@ -258,6 +258,7 @@ func (m *model) issue(r *request, content state) *secret {
 	r.secret = s
 	r.early = true
 	r.late = false
+	r.seesUnbound = false
 	r.absent = false
 	r.see(s)
 	r.learn()

@@ -94,6 +94,7 @@ func (m *model) load(r *request) {
 		r.view = state{values: map[string]int{}}
 	}
 	r.early = r.early && !r.unbound
+	r.seesUnbound = r.unbound && !r.overlapsLogin()
 	r.loaded = true
 }
 
@@ -102,6 +103,9 @@ func (m *model) lock(r *request, c change) status {
 	r.unsaved = c
 	if r.absent {
 		return ok // there is nothing to lock
+	}
+	if r.seesUnbound && !r.early && !r.remote {
+		return gone // the middleware knows that from its snapshot, and so misses a later login
 	}
 	if !m.mayLock(r) {
 		return r.refusal()

@@ -56,6 +56,10 @@ func TestRareScenariosAgreeWithTheModel(t *testing.T) {
 			start(2, middleware), start(3, middleware), do(3, load), start(4, plainAPI),
 			do(4, unbind), write(2, save, set("b")), write(3, save, set("b")),
 		}},
+		"a request that loads after an unbind cannot lock, with or without a later login": {1, []step{
+			start(2, middleware), start(3, plainAPI), do(3, unbind), do(2, load), do(2, lock),
+			start(4, middleware), logIn(4, nothing), do(2, lock),
+		}},
 		"a request outlasts an idle timeout that another has shortened": {1, []step{
 			start(2, middleware), do(2, load), start(3, plainAPI),
 			write(3, respond, change{timeouts: timeouts{idle: time.Second}}), {op: wait, wait: 5 * time.Second},

@@ -15,11 +15,14 @@ type request struct {
 	began  time.Time
 	cookie *secret // what the browser sent, or nil
 
-	secret    *secret // the cookie, until the request logs out or is issued another
-	early     bool    // secret was live when the request began, and its user has not changed since
-	unbound   bool    // another request has changed the user in place since this one began
-	loaded    bool
-	late      bool    // secret had ended, and the request has seen nothing of it
+	secret  *secret // the cookie, until the request logs out or is issued another
+	early   bool    // secret was live when the request began, and its user has not changed since
+	unbound bool    // another request has changed the user in place since this one began
+	loaded  bool
+	late    bool // secret had ended, and the request has seen nothing of it
+
+	seesUnbound bool // it was shut out before it loaded, and no login had replaced the secret by then
+
 	absent    bool    // the handler has been told that the visitor has no session
 	view      state   // the snapshot: what the handler sees, apart from unsaved
 	hidden    *secret // on a locked path, the secret that could not be locked
