@@ -84,7 +84,8 @@ test("a restore under running nodes is not taken for a second cluster", async (t
     rmSync(directory, { recursive: true, maxRetries: 5 });
   });
   for (const name of ["a", "b"]) nodes.push(await startNode(store, `--name=${name}`, "--gossip=127.0.0.1:0"));
-  const klatch = (...args) => promisify(execFile)(BINARY, ["store", ...args, store, "backup"], { cwd: directory });
+  const options = { cwd: directory, env: {} }; // klatch would reject KLATCH_BINARY
+  const klatch = (...args) => promisify(execFile)(BINARY, ["store", ...args, store, "backup"], options);
   const clusterOf = async ({ url }) => (await (await fetch(`${url}/readyz`)).json()).id?.split("-")[0];
   const client = new Client({ nodes: nodes.map(({ url }) => url), logger: silent });
   t.after(() => client.close());
