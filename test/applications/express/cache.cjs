@@ -35,7 +35,7 @@ async function runCommands(id, message) {
   try {
     message = { values: await commands[command.op](byName.get(command.cache), command.args, load, command.values) };
   } catch (error) {
-    message = { error: String(error) };
+    message = { error: error.cause ? `${error}: ${error.cause}` : String(error) };
   }
   return runCommands(command.id, message);
 }
