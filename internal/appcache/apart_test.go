@@ -1,6 +1,7 @@
 package appcache
 
 import (
+	"encoding/json"
 	"errors"
 	"strings"
 	"testing"
@@ -61,6 +62,16 @@ func TestNodesApartKeepLoadsAndInvalidationsExact(t *testing.T) {
 		}
 		c.begin(1).write(Delete, key, "", "deleted")
 		first.write(afterMiss, key, "old", "dropped")
+	})
+}
+
+// A client takes a miss without an epoch for uncertain, and fails a read that has no load function.
+func TestNodesApartDateMissesBeforeTheFirstPurge(t *testing.T) {
+	withoutGossip(t, 2, func(t *testing.T, c *testCluster, key string) {
+		encoded, err := json.Marshal(c.begin(0).item(key, false))
+		if want := `{"status":"load","epoch":0}`; err != nil || string(encoded) != want {
+			t.Errorf("the item of a miss = %s, %v, want %s", encoded, err, want)
+		}
 	})
 }
 

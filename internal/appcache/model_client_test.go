@@ -220,7 +220,7 @@ func (p *process) get(key string, lease bool) (hit, keepable bool) {
 		read.status, read.value = "hit", textOf(item)
 		p.lastRead[key] = read.value
 		if !item.Private {
-			p.kept[key] = keptValue{read.value, item.Epoch}
+			p.kept[key] = keptValue{read.value, *item.Epoch}
 		}
 	}
 	p.record(read)

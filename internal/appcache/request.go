@@ -174,9 +174,10 @@ type Item struct {
 	Status Status `json:"status"`
 	// Private forbids the client to keep the value of a hit, and to keep or fill the result of its own load.
 	Private bool `json:"private,omitempty"`
-	// Epoch is the leader's, and at least the client's. It is zero if the client's position is not the leader's.
-	Epoch uint64 `json:"epoch,omitempty"`
-	Size  int    `json:"size,omitempty"` // of an omitted value
+	// Epoch is the leader's, and at least the client's. It is nil if the client's position is not the leader's.
+	// Nodes that are apart have the epoch 0 until the tenant's first purge.
+	Epoch *uint64 `json:"epoch,omitempty"`
+	Size  int     `json:"size,omitempty"` // of an omitted value
 
 	// Only a hit has these fields.
 	Value   []byte   `json:"value,omitempty"`

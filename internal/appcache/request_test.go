@@ -55,8 +55,8 @@ func (r request) item(key string, wait bool) Item {
 	if err != nil {
 		return Item{Status: Status(err.Error())}
 	}
-	if items[0].Status == Hit && !items[0].Private && items[0].Epoch < r.Epoch {
-		r.t.Errorf("a hit has the epoch %d, want at least %d", items[0].Epoch, r.Epoch)
+	if items[0].Status == Hit && !items[0].Private && *items[0].Epoch < r.Epoch {
+		r.t.Errorf("a hit has the epoch %d, want at least %d", *items[0].Epoch, r.Epoch)
 	}
 	return items[0]
 }

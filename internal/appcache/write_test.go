@@ -359,7 +359,7 @@ func TestSetCountsFromItsMissUnlessAReadValueIsPurged(t *testing.T) {
 			r := c.begin(2)
 			c.invalidate(0, append(test.before, keyScope("other"))...)
 			item := itemOf(key, "new", teaTag)
-			item.Missed = new(r.item(keyScope("absent"), false).Epoch)
+			item.Missed = r.item(keyScope("absent"), false).Epoch
 			c.invalidate(0, append(test.after, keyScope("other"))...)
 			req := putOf(r.Header, afterMiss, item)
 			req.Read = []string{read}

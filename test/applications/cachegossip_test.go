@@ -49,6 +49,22 @@ func testGossipOff(t *testing.T, s *cacheSite, seed uint64) {
 	})
 }
 
+// testFirstMissWithoutGossip reads without a load function on nodes without gossip, before anything is invalidated.
+func testFirstMissWithoutGossip(t *testing.T, s *cacheSite) {
+	for _, m := range s.started {
+		s.restart(t, m, "--gossip", "off")
+	}
+	s.waitForMetric(t, 1, "klatch_application_cache_role", `role="apart"`)
+	h, missing := s.begin(t, 0, inRequest), product(s.newRow())
+	defer h.end()
+	if got, ok, err := h.call(opRead, missing, cachedValue{}); ok || err != nil {
+		t.Errorf("VIOLATION: the first get = %v, %t, %v, want a miss", got, ok, err)
+	}
+	if _, _, err := h.call(opSet, missing, cachedValue{Load: "loaded"}); err != nil {
+		t.Errorf("VIOLATION: a set after that miss has failed: %v", err)
+	}
+}
+
 // await waits until a statistic of the random requests has grown.
 func (s *cacheSite) await(t *testing.T, name string, growth int) {
 	t.Helper()

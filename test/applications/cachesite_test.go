@@ -30,6 +30,11 @@ func TestCaches(t *testing.T) {
 			for _, race := range storiesOf(application, cacheRaces, writeStories) {
 				t.Run(race.name, func(t *testing.T) { race.run(t, startCacheSite(t, application, 3, proxied)) })
 			}
+			if offers(application, opSet) {
+				t.Run("FirstMissWithoutGossip", func(t *testing.T) {
+					testFirstMissWithoutGossip(t, startCacheSite(t, application, 3, firstDirect))
+				})
+			}
 			for seed := *cacheSeed; seed < *cacheSeed+*cacheRuns; seed++ {
 				for _, nodes := range []int{3, 5} {
 					t.Run(fmt.Sprintf("History-%d-nodes-%d", nodes, seed), func(t *testing.T) {
