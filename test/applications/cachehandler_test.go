@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -105,6 +106,7 @@ func (s *cacheSite) beginAs(t *testing.T, index int, route string, session []*ht
 		required: s.shop.required(), failedLoads: s.shop.count("failed loads"), seen: map[string]cachedValue{},
 	}
 	b := server.browser(t, session)
+	var began atomic.Bool
 	go func() {
 		defer close(ended)
 		p := b.try("GET " + route + "?id=" + id)
@@ -113,11 +115,12 @@ func (s *cacheSite) beginAs(t *testing.T, index int, route string, session []*ht
 			return
 		}
 		if p.status != http.StatusOK && !server.killed.Load() && !errors.Is(t.Context().Err(), context.Canceled) {
-			t.Errorf("%s: %s, want 200", h.name, p.summary)
+			t.Errorf("%s: %s, want 200 (its handler has begun: %t)", h.name, p.summary, began.Load())
 		}
 	}()
 	select {
 	case m := <-inbox:
+		began.Store(true)
 		h.reply = m.reply
 	case <-ended:
 	}
