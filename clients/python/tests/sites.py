@@ -1,5 +1,6 @@
 """One site on either engine, with two browsers and a simulated clock, for the differential test."""
 
+import asyncio
 import contextlib
 import json
 from datetime import UTC, datetime, timedelta
@@ -173,6 +174,7 @@ class DatabaseMiddleware(middleware.SessionMiddleware):
         request.session.rotates_at_login = True
 
     def process_response(self, request, response):
+        request.session.deferred_key = None
         try:
             return super().process_response(request, response)
         finally:
@@ -194,6 +196,33 @@ class SessionStore(db.SessionStore):
     known_key = None
     issued_key = None
     rotates_at_login = False
+    deferred_key = None  # a new visitor's key from cycle_key(), whose first use saves the session
+
+    @property
+    def session_key(self):
+        if self.deferred_key and self.deferred_key == self._session_key and not asyncio._get_running_loop():
+            self.deferred_key = None
+            super().save()
+        return self._session_key
+
+    def cycle_key(self):
+        self.keys()  # loads the session, which drops an unknown key
+        if self.session_key or not self.rotates_at_login:
+            super().cycle_key()
+            return
+        data, self._session_cache = self._session_cache, {}
+        super().cycle_key()
+        self._session_cache, self.deferred_key = data, self._session_key
+
+    async def acycle_key(self):
+        await sync_to_async(self.cycle_key)()
+
+    def flush(self):
+        self.deferred_key = None
+        super().flush()
+
+    async def adelete(self, session_key=None):
+        await sync_to_async(self.delete)(session_key)
 
     def is_empty(self):
         return not self.session_key and getattr(self, "_session_cache", {}).keys() <= {"_session_expiry"}

@@ -217,7 +217,9 @@ class SessionStore(BaseSession, SessionBase):
     def _finish_rotation(self) -> None:
         """Complete a deferred cycle_key()."""
         if self._next_key and not self.error:
+            modified = self.modified  # the view may have reset it since
             self._rotate({})
+            self.modified = modified
 
     @classmethod
     def clear_expired(cls) -> None:
