@@ -346,7 +346,9 @@ func (g *generator) send() {
 func (g *generator) request(client *http.Client) (status int) {
 	method, path, body := g.next()
 	request, _ := http.NewRequest(method, g.url+path, strings.NewReader(body))
-	request.Header.Set("Klatch-Client", "test")
+	if strings.HasPrefix(path, "/v1/") {
+		request.Header.Set("Authorization", "Bearer test") // HAProxy strips Klatch-Client, and a bare GET is refused
+	}
 	if g.keyed {
 		request.Header.Set("Idempotency-Key", fmt.Sprint(rand.Uint64()))
 	}
