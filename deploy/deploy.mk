@@ -59,6 +59,7 @@ fixtures: ## write the stores, messages and names that later releases must accep
 	@test -z "$$(git tag -l v$(RELEASE))" || { echo "v$(RELEASE) is tagged, so its fixtures must not change."; exit 1; }
 	@test -z "$$(git status --porcelain -- ':!test/compat/testdata')" || { echo "Commit your changes first: the fixtures record their commit."; exit 1; }
 	CI=true $(GO) test -C test -count=1 ./compat -args -generate $(RELEASE)
+	$(GO) test -count=1 -run TestSavedValuesOfReleasesOpen ./internal/appcache -args -generate $(RELEASE)
 	git rev-parse HEAD > test/compat/testdata/$(RELEASE)/commit
 
 .PHONY: dist
